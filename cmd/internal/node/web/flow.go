@@ -13,7 +13,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
-// Levels are the classes that give a part of the page its colour. The two others are api.Warning and api.Critical.
+// Levels are the CSS classes that colour the parts of the page. The other two levels are api.Warning and api.Critical.
 const (
 	levelGood    = "good"
 	levelUnknown = "dim"
@@ -42,7 +42,7 @@ func (d *pageData) worstProblem(counts func(*api.Problem) bool) string {
 	return level
 }
 
-// Mark gives the tab's title its colour.
+// Mark returns a coloured symbol for the title of the browser tab.
 func (d *pageData) Mark() string {
 	return map[string]string{levelGood: "🟢", api.Warning: "🟠", api.Critical: "🔴"}[d.Level()]
 }
@@ -53,7 +53,8 @@ func (d *pageData) Icon() template.URL { return iconOf(d.Level()) }
 // OutdatedIcon is the tab's icon while the page cannot refresh.
 func (d *pageData) OutdatedIcon() string { return string(iconOf(api.Critical)) }
 
-// iconOf returns an icon whose shape tells the level too, for people who do not see its colour.
+// iconOf returns the icon for a level. Each level also has its own shape, for people who cannot distinguish the
+// colours.
 func iconOf(level string) template.URL {
 	shape := map[string]string{
 		levelGood:    `<circle cx="8" cy="8" r="7" fill="#178a4c"/>`,
@@ -63,10 +64,11 @@ func iconOf(level string) template.URL {
 	return template.URL("data:image/svg+xml," + url.PathEscape(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 16 16">`+shape+`</svg>`))
 }
 
-// flowPartsMax is how many groups or destinations the picture of the flow names. The others are added up.
+// flowPartsMax is the most boxes that the flow diagram shows for groups, and for destinations. If there are more, the
+// last box sums up the rest.
 const flowPartsMax = 4
 
-// flow is the picture of groups, nodes and destinations.
+// flow is the diagram of groups, nodes and destinations.
 type flow struct {
 	Groups, Nodes []flowPart
 	In            flowPart
@@ -104,7 +106,7 @@ func (d *pageData) newFlow(rows []groupRow) flow {
 	return f
 }
 
-// unlessStale returns the level of a part without problems.
+// unlessStale returns the level of a part that has no problems: good, or unknown if the document is stale.
 func (d *pageData) unlessStale() string {
 	if d.Stale {
 		return levelUnknown

@@ -14,7 +14,7 @@ import (
 const (
 	gapDays = 7
 	gapSpan = gapDays * 24 * time.Hour
-	// gapWidthMin keeps a gap of a minute visible in a week.
+	// gapWidthMin keeps a one-minute gap visible on the timeline of a week.
 	gapWidthMin = 3
 	pageGaps    = 8
 )
@@ -35,7 +35,7 @@ type gapDay struct {
 	Percent float64
 }
 
-// gapRow is the week of one group or destination.
+// gapRow is the one-week timeline of a group or destination.
 type gapRow struct {
 	Kind, Name string
 	Note       string
@@ -43,7 +43,8 @@ type gapRow struct {
 	Timeline   template.HTML
 }
 
-// setGaps draws the week of each destination, and of each group that the page shows. Below feature level 5 there is none.
+// setGaps draws a one-week timeline for each destination, and for each group that the page shows. It does nothing below
+// feature level 5.
 func (d *pageData) setGaps(list api.GapList) {
 	if list.Since.IsZero() {
 		return

@@ -11,7 +11,7 @@ import (
 // headlineMax is about how many characters fit into three lines of a phone.
 const headlineMax = 80
 
-// urgentKinds are the warnings that end in a loss if they last, the most urgent one first.
+// urgentKinds are the warnings that lead to data loss if they persist, the most urgent first.
 var urgentKinds = []string{
 	"destination_blocked", "destination_down", "tenant_refused", "destination_behind", api.KindDiskShort, "node_down",
 }
@@ -32,7 +32,8 @@ func worstFirst(list []api.Problem) []api.Problem {
 
 var clauseEnd = regexp.MustCompile(`[:;.] `)
 
-// Headline returns the worst problem, or the summary if there is none. Of a long text it returns the first clause.
+// Headline returns the text of the worst problem, or the summary if there is none. A long text is cut after its first
+// clause.
 func (d *pageData) Headline() string {
 	// Without a leader, the list of problems is out of date, except that writes are rejected.
 	if len(d.First) == 0 || d.Stale && d.First[0].Effect != api.WritesRejected {

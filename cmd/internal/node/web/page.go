@@ -37,7 +37,7 @@ var page = template.Must(template.New("page").Funcs(template.FuncMap{
 	"clock":  func(at time.Time) string { return at.UTC().Format("15:04:05") },
 }).Parse(pageSource))
 
-// codeHTML formats the commands of a sentence as code. All else stays text, backquotes in names too.
+// codeHTML formats the commands in a sentence as code. Everything else stays plain text, including backquotes in names.
 func codeHTML(sentence string) template.HTML {
 	var out strings.Builder
 	done := 0
@@ -65,7 +65,7 @@ func commandHTML(command string) string {
 	return strings.Join(words, " ")
 }
 
-// nameHTML lets a long name wrap after its separators, and nowhere else if that is enough.
+// nameHTML adds line-break hints after the separators in a name, so that a long name wraps there if possible.
 func nameHTML(name string) template.HTML {
 	return template.HTML(afterSeparators.Replace(template.HTMLEscapeString(name)))
 }
@@ -73,14 +73,14 @@ func nameHTML(name string) template.HTML {
 var afterSeparators = strings.NewReplacer("_", "_<wbr>", "/", "/<wbr>", ":", ":<wbr>", ".", ".<wbr>")
 
 const (
-	// SearchFrom is the number of groups from which the status page has a search field.
+	// SearchFrom is the minimum number of groups for which the status page shows a search field.
 	SearchFrom = 20
 	// How many groups, problems and events the page shows at first.
 	pageGroups      = 30
 	pageProblems    = 10
 	pageEvents      = 15
 	pageSwitchovers = 8
-	// pageTopLines is how many groups, jobs and metrics the page shows of the traffic.
+	// pageTopLines is how many groups, jobs and metrics the traffic tables show.
 	pageTopLines = 8
 )
 
@@ -112,7 +112,7 @@ type linkedProblem struct {
 	Entry string
 }
 
-// WithEntry adds the link to a problem.
+// WithEntry returns a problem with the link to its runbook entry.
 func (d *pageData) WithEntry(p api.Problem) linkedProblem {
 	return linkedProblem{p, d.Base + "runbook#" + runbookAnchor(p.Kind)}
 }
@@ -120,7 +120,7 @@ func (d *pageData) WithEntry(p api.Problem) linkedProblem {
 // topList is one table of the traffic.
 type topList struct {
 	Title string
-	Label string // that a rule matches to drop a line; empty if there is none
+	Label string // the label that a drop rule matches; empty if there is none
 	Lines []api.TopLine
 }
 
@@ -145,7 +145,7 @@ func (d *pageData) setTop(top api.Top) {
 type groupRow struct {
 	*api.GroupStatus
 	Severity string // of the worst problem of the group or its sources; empty if there is none
-	// CurrentIsSilent is true if the current source sends nothing. Its state is current all the same.
+	// CurrentIsSilent is true if the current source sends nothing. The source's state is still "current" in that case.
 	CurrentIsSilent bool
 	Timeline        template.HTML
 	Last            string // the last switchover, in words
@@ -174,7 +174,8 @@ func newGroupRow(g *api.GroupStatus, document *api.Document, now time.Time, span
 		row.Severity = cmp.Or(row.Severity, api.Warning) // without urgency: hundreds of them would hide the large groups
 	}
 	for i := range g.Sources {
-		// Just after a restart of all nodes no request is known. The problem says when that has lasted too long.
+		// Just after a restart of all nodes, no request is known yet. The source counts as silent only once a problem
+		// shows that this has lasted too long.
 		if s := &g.Sources[i]; s.Name == g.Current && (!s.LastRequestAt.IsZero() || row.Severity != "") {
 			row.CurrentIsSilent = !document.Stale && s.IsSilent(now)
 		}
@@ -182,7 +183,7 @@ func newGroupRow(g *api.GroupStatus, document *api.Document, now time.Time, span
 	return row
 }
 
-// servePage shows the status document to people.
+// servePage serves the HTML status page.
 func (h *webHandler) servePage(w http.ResponseWriter, r *http.Request) {
 	var out bytes.Buffer
 	document := h.deps.Reporter.Status(r.Context())
@@ -234,7 +235,7 @@ func newPageData(document api.Document, past problems.Past, now time.Time, searc
 	return data
 }
 
-// isAboutGroup says whether a problem is about the group or about one of its sources.
+// isAboutGroup reports whether a problem is about the group or about one of its sources.
 func isAboutGroup(p *api.Problem, g *api.GroupStatus) bool {
 	if p.Kind == "share_used_up" {
 		return p.Subject == problems.GroupText(g.ID()) || p.Subject == "tenant "+g.Tenant
@@ -244,7 +245,8 @@ func isAboutGroup(p *api.Problem, g *api.GroupStatus) bool {
 	return isGroups && (p.Subject == name || strings.HasPrefix(p.Subject, name+"/"))
 }
 
-// lastSwitchover describes the last switchover of a group. It returns an empty text if the group has kept its first source.
+// lastSwitchover describes the last switchover of a group. It returns an empty string if the group has kept its first
+// source.
 func lastSwitchover(g *api.GroupStatus) string {
 	if len(g.Switchovers) == 0 || g.Switchovers[len(g.Switchovers)-1].From == "" {
 		return ""
@@ -253,8 +255,8 @@ func lastSwitchover(g *api.GroupStatus) string {
 	return g.Switchovers[last].At.UTC().Format("15:04") + " " + switchoverText(g, last)
 }
 
-// switchoverText describes the switchover with index k: b → a: silence, no gap. A gap is measured when the first samples
-// of the new source arrive. So a gap of 0 without a backfill does not say that there was none.
+// switchoverText describes the switchover with index k, for example "b → a: silence, no gap". A gap is measured only
+// when the new source's first samples arrive, so a gap of 0 without a backfill does not mean that there was no gap.
 func switchoverText(g *api.GroupStatus, k int) string {
 	c, reached, interval := &g.Switchovers[k], g.NewestSampleAt, 0.0
 	if k+1 < len(g.Switchovers) {

@@ -19,7 +19,7 @@ const (
 	// backlog.
 	plotBytesMin = 256 << 10
 	plotSpanMin  = 10 * time.Minute
-	// sourceColors is how many colours the sources of a group have.
+	// sourceColors is the number of colours available for the sources of a group.
 	sourceColors = 4
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/highlander-io/highlander/config"
 )
 
-// belowPrefix serves routes below web.route_prefix. As in Prometheus, the root leads a browser to the status page.
+// belowPrefix serves routes under web.route_prefix. As in Prometheus, the root path redirects to the status page.
 func belowPrefix(web config.Web, routes http.Handler) http.Handler {
 	prefix := web.PathPrefix()
 	if prefix == "" {
@@ -28,8 +28,8 @@ func belowPrefix(web config.Web, routes http.Handler) http.Handler {
 	})
 }
 
-// linkBase returns what the links of the status page begin with. Without web.external_url they are relative, which
-// works behind most proxies too.
+// linkBase returns the prefix for links on the status page. Without web.external_url the links are relative, which also
+// works behind most proxies.
 func linkBase(web config.Web) string {
 	if web.ExternalURL == "" {
 		return ""
