@@ -6,15 +6,16 @@ import (
 )
 
 const (
-	// segmentsMin is the fewest segments that a reloaded limit must have room for. The log frees space only by whole
-	// segments, and these keep their size until a restart.
+	// segmentsMin is the minimum number of segments that a reloaded limit must have room for. The log frees space only
+	// in whole segments, and the segment size changes only with a restart.
 	segmentsMin = 16
-	// limitStep is the part of a derived limit by which the disk must have grown to raise it. Free space changes all the time.
+	// limitStep keeps a limit that is derived from the disk from following every change in free space. The limit is
+	// raised only if it would grow by more than 1/limitStep.
 	limitStep = 64
 )
 
-// chooseLimit returns the storage settings whose limit applies after a reload, and that limit. All other keys in them
-// are those of the start.
+// chooseLimit returns the storage settings that determine the log's limit after a reload, and that limit. The keys that
+// a reload cannot change keep their values from startup.
 func (r *reloader) chooseLimit(next config.Storage) (wanted config.Storage, limit config.Bytes, err error) {
 	started := r.options.Config.Storage
 	next.Path = started.Path
@@ -33,8 +34,8 @@ func (r *reloader) chooseLimit(next config.Storage) (wanted config.Storage, limi
 	return next, limit, nil
 }
 
-// followDisk raises a limit that depends on the disk, after the volume was enlarged or other files were deleted. It
-// lowers none: storage.min_free_bytes protects a disk that fills.
+// followDisk raises a limit that is derived from the disk, after the volume was enlarged or other files were deleted.
+// It never lowers the limit, because storage.min_free_bytes protects a disk that is filling up.
 func (r *reloader) followDisk() {
 	if !r.mu.TryLock() { // the checks of the disk must not wait for a reload
 		return

@@ -10,8 +10,9 @@ func (s *Server) regroupBytes() int64 {
 	return spareMemory(s.Config(), budget.Own, budget.Shared)
 }
 
-// spareMemory returns what is left for regrouping when the node, its fills and a burst of requests have theirs. Without a
-// limit of its own, the node takes only a share, because Prometheus may need most of the machine or the slice.
+// spareMemory returns the memory that is left for regrouping after reserving enough for the node, its fills and a burst
+// of requests. A node without its own memory limit takes only a share, because Prometheus may need most of the machine
+// or the systemd slice.
 func spareMemory(c *config.Config, own, shared int64) int64 {
 	const (
 		nodeBytes    = 192 * config.MiB

@@ -36,10 +36,10 @@ func explainOwner(err error, dir string) error {
 		"`sudo chown -R %s %s`", err, path, userName(owner), self, text.ShellWord(self+":"+group), text.ShellWord(dir))
 }
 
-// findForeignFile returns the first file in dir, or dir itself, that belongs to another user than this process. path is
-// empty if there is none.
+// findForeignFile returns the first file in dir, or dir itself, that is not owned by this process's user. path is empty
+// if there is none.
 func findForeignFile(dir string) (path string, owner int) {
-	_ = filepath.WalkDir(dir, func(next string, _ fs.DirEntry, _ error) error { // what cannot be read is passed over
+	_ = filepath.WalkDir(dir, func(next string, _ fs.DirEntry, _ error) error { // unreadable files are skipped
 		var stat syscall.Stat_t
 		if syscall.Lstat(next, &stat) != nil || int(stat.Uid) == os.Geteuid() || filepath.Base(next) == "lost+found" {
 			return nil

@@ -35,7 +35,7 @@ func Repair(ctx context.Context, c config.Config, force bool) (result RepairResu
 	return repair.Run(ctx, repair.Options{Config: &c, SegmentBytes: segmentBytes(c.Storage), Force: force, Now: time.Now()})
 }
 
-// completeRepair gives a configured destination its backlog back, if the last repair could not know of it.
+// completeRepair restores the backlog of configured destinations that the last repair did not know about.
 func (s *Server) completeRepair(ctx context.Context) (err error) {
 	c := *s.Config()
 	if !cluster.HasNode(c.Storage.Path) {
@@ -51,7 +51,7 @@ func (s *Server) completeRepair(ctx context.Context) (err error) {
 	return err
 }
 
-// checkRepairComplete returns an error if a directory has some of its old files, and some of those of a repair.
+// checkRepairComplete returns an error if an interrupted repair may have left a mix of old and new files in dir.
 func checkRepairComplete(dir string) error {
 	if repair.IsInterrupted(dir) {
 		return fmt.Errorf("a repair was interrupted: `highlander wal repair --storage.path %s` completes it", text.ShellWord(dir))

@@ -9,8 +9,8 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// listRepairLoss keeps the list of gaps in line with the note that a repair has left in the data directory. A repair
-// below feature level 5 could not list its loss itself, and `wal acknowledge` only removes the note.
+// listRepairLoss keeps the list of gaps in sync with the loss file that a repair has left in the data directory. A
+// repair below feature level 5 could not add the gap itself, and `wal acknowledge` only removes the file.
 func (s *Server) listRepairLoss(ctx context.Context) error {
 	for range loop.Ticks(ctx, upkeepInterval) {
 		loss, err := datadir.ReadLoss(s.Config().Storage.Path)
@@ -33,7 +33,8 @@ func (s *Server) listRepairLoss(ctx context.Context) error {
 	return nil
 }
 
-// lossCommand returns the next command that is due for the loss of a node, or nil.
+// lossCommand returns the command that brings the list of gaps in sync with a node's loss file, or nil if none is
+// needed.
 func lossCommand(loss datadir.Loss, node string, listed []fsm.GapRecord) *fsm.GapOp {
 	if loss.Entries > 0 {
 		gap := loss.Gap(node)
