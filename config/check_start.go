@@ -10,7 +10,8 @@ import (
 	promconfig "github.com/prometheus/common/config"
 )
 
-// The checks in this file find what other packages refuse when a node starts, so that `config check` refuses it too.
+// The checks in this file detect settings that other packages reject when a node starts, so that `config check` rejects
+// them too.
 
 // socketPathMax is the length of the longest path of a unix socket.
 const socketPathMax = len(syscall.RawSockaddrUnix{}.Path) - 1
@@ -46,7 +47,7 @@ func checkDestinationClients(c *checker) {
 	}
 }
 
-// A cluster takes no more nodes and destinations than these.
+// The maximum numbers of nodes and destinations in a cluster.
 const (
 	NodesMax        = 9
 	DestinationsMax = 256

@@ -7,7 +7,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// groupSeparator stands between the names in LabelPair.Group, as in wire.Pair. It is not valid UTF-8, so no name has it.
+// groupSeparator separates the label names in LabelPair.Group, as in wire.Pair. It is not valid UTF-8, so it cannot
+// occur in a name.
 const groupSeparator = "\xff"
 
 func (p LabelPair) groupLabels() []string { return strings.Split(p.Group, groupSeparator) }

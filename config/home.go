@@ -10,9 +10,9 @@ import (
 
 func startsWithTilde(path string) bool { return path == "~" || strings.HasPrefix(path, "~/") }
 
-// expandHome replaces ~ at the beginning of a path by the user's home directory, if key is one that names a file or the
-// data directory. A path stays as it is if a directory that is really named ~ has the file or the data: a node that
-// works must not lose them. dir is the directory of the configuration file.
+// expandHome replaces a leading ~ in path with the user's home directory, if key names a file or the data directory. It
+// leaves path unchanged if the file or data exists under a directory that is literally named ~, so that a working node
+// does not lose it. dir is the directory of the configuration file.
 func expandHome(key, path, dir string) string {
 	var literal string
 	switch {
@@ -32,7 +32,7 @@ func expandHome(key, path, dir string) string {
 	return filepath.Join(home, path[1:])
 }
 
-// holdsData says whether path is anything but missing or an empty directory.
+// holdsData reports whether path exists and is not an empty directory. An unreadable path counts as holding data.
 func holdsData(path string) bool {
 	entries, err := os.ReadDir(path)
 	return len(entries) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist)

@@ -8,7 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// OldName is a setting of release 0.1.0 that has another name today, or no longer exists. Its old names still work.
+// OldName is a setting of release 0.1.0 that has been renamed or removed. Its old names are still accepted.
 type OldName struct {
 	Key, Flag       string // as in 0.1.0
 	NewKey, NewFlag string // empty if the setting has no effect any more
@@ -29,7 +29,8 @@ var oldNames = []OldName{
 // OldNames returns the settings whose names have changed.
 func OldNames() []OldName { return slices.Clone(oldNames) }
 
-// Warning returns the warning about a use of one of the old names. successor is today's name of the same kind.
+// Warning returns the deprecation warning for the old name used. successor is the current name of the same kind: a key,
+// a flag or a variable.
 func (o OldName) Warning(used, successor string) string {
 	if o.NewKey == "" {
 		return fmt.Sprintf("%s is deprecated and has no effect; %s", used, o.instead)
@@ -37,7 +38,7 @@ func (o OldName) Warning(used, successor string) string {
 	return fmt.Sprintf("%s is deprecated, use %s", used, successor)
 }
 
-// currentName returns today's name of the key k, whose whole path is given. skip says that the value must not be
+// currentName returns the current name of the key k, whose full path is path. If skip is true, the value must not be
 // decoded.
 func (d *decoder) currentName(k *yaml.Node, path string) (name string, skip bool) {
 	if path == "handover" {

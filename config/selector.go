@@ -21,11 +21,11 @@ var (
 	}
 )
 
-// listedSelector matches one of several selectors that commas separate. Commas within braces belong to the selector.
+// listedSelector matches one selector in a comma-separated list. Commas within braces belong to the selector.
 var listedSelector = regexp.MustCompile(`(?:\{(?:` + quotedText + `|[^}])*\}|[^,])+`)
 
-// ParseSelector reads a series selector of PromQL, as verify.ignore has them. Prometheus' own parser would bring
-// its whole storage layer along.
+// ParseSelector parses a PromQL series selector, such as those in verify.ignore. It does not use the Prometheus parser,
+// which would import the whole storage layer.
 func ParseSelector(selector string) ([]*labels.Matcher, error) {
 	errForm := fmt.Errorf(`expected a selector such as node_load1 or {job="node"}, got %q`, selector)
 	parts := selectorForm.FindStringSubmatch(selector)

@@ -13,8 +13,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// People write the same value in many ways. This file turns these into the one spelling that the decoders read, for the
-// file and for flags alike. It changes only values that could not be read as they are.
+// People write the same value in many ways. This file normalizes values to the one spelling that the decoders accept,
+// for both the file and the flags. It changes only values that could not be decoded as they are.
 
 // respellNode replaces a scalar that cannot be decoded into the type t by another spelling of it, if there is one.
 func respellNode(n *yaml.Node, t reflect.Type) {
@@ -26,7 +26,8 @@ func respellNode(n *yaml.Node, t reflect.Type) {
 	}
 }
 
-// respell returns the usual spelling of a boolean, a whole number or a duration. known is false if text is none.
+// respell returns the canonical spelling of a boolean, an integer or a duration. known is false if text is not a value
+// of type t in any known spelling, or if t is another type.
 func respell(text string, t reflect.Type) (value string, known bool) {
 	text = strings.TrimSpace(text)
 	switch kind := t.Kind(); {
@@ -65,7 +66,8 @@ var durationUnits = []struct {
 	{365 * 24 * time.Hour, []string{"y", "year", "years"}},
 }
 
-// lengthOfUnit returns 0 for an unknown unit. A capital M is one: it means months as often as minutes.
+// lengthOfUnit returns the length of a duration unit, or 0 if the unit is unknown. A capital M counts as unknown,
+// because it means months as often as minutes.
 func lengthOfUnit(name string) time.Duration {
 	for _, unit := range durationUnits {
 		if name != "M" && slices.Contains(unit.names, strings.ToLower(name)) {
@@ -100,7 +102,8 @@ func readDuration(text string) (_ Duration, known bool) {
 // sizeUnit matches the unit at the end of a size, in any case, and with or without B: GiB, Gi, gb, G.
 var sizeUnit = regexp.MustCompile(`(?i)([0-9.])(?:([kmgtp])(i?)b?|b)$`)
 
-// respellSize returns a size with its unit as package units reads it. As in Kubernetes, Gi is GiB, and G is GB.
+// respellSize rewrites the unit of a size into the form that package units accepts. As in Kubernetes, Gi is GiB, and G
+// is GB.
 func respellSize(text string) string {
 	found := sizeUnit.FindStringSubmatch(text)
 	if found == nil {
@@ -129,7 +132,8 @@ func readBandwidth(text string) (size Bytes, known bool) {
 	return size, true
 }
 
-// respellChoices corrects the case, and dashes for underscores, in the keys that have one of a few words as their value.
+// respellChoices normalizes the values of keys that accept a fixed set of words. It fixes the case, and replaces dashes
+// with underscores.
 func (c *Config) respellChoices() {
 	respellChoice(&c.Storage.WhenFull, Reject, DropOldest)
 	respellChoice(&c.Sources.Unidentified, UnidentifiedElect, UnidentifiedPass, UnidentifiedReject)
@@ -150,7 +154,8 @@ func respellChoice(value *string, choices ...string) {
 	}
 }
 
-// falseSpaces look like a space, or like nothing, and YAML takes them for letters. They come with text from web pages.
+// falseSpaces look like a space or are invisible, but YAML treats them as letters. They come from text that was pasted
+// from web pages.
 var falseSpaces = map[rune]string{
 	'\u00a0': "a no-break space (U+00A0)",
 	'\u2007': "a figure space (U+2007)",

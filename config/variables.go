@@ -11,11 +11,11 @@ import (
 // ExpandEnvFlag is the flag, without dashes, that turns on environment variables in the file.
 const ExpandEnvFlag = "config.expand-env"
 
-// variablePattern matches ${NAME} and ${NAME:-default}, and these with a second $ in front, which keeps them as text.
+// variablePattern matches ${NAME} and ${NAME:-default}, optionally preceded by a second $, which escapes the reference.
 var variablePattern = regexp.MustCompile(`\$?\$\{([A-Za-z_][A-Za-z0-9_]*)(:-[^}]*)?\}`)
 
 // expandVariables replaces the variables in all values below n. It works on the parsed file, so that the value of a
-// variable needs no quoting and cannot add keys. regex is that of the relabelling rule to which n belongs, if any.
+// variable needs no quoting and cannot add keys. regex is the regex of the relabelling rule to which n belongs, if any.
 func (d *decoder) expandVariables(n *yaml.Node, regex string) {
 	if n.Kind == yaml.ScalarNode {
 		d.warnOfOtherSpellings(n, regex)
@@ -36,7 +36,7 @@ func (d *decoder) expandVariables(n *yaml.Node, regex string) {
 // otherSpelling matches how other programs refer to a variable: $NAME, $(NAME), ${NAME:default}, %{NAME}.
 var otherSpelling = regexp.MustCompile(`(?:\$[{(]?|%\{)([A-Za-z_][A-Za-z0-9_]*)`)
 
-// warnOfOtherSpellings finds a variable that is set, and that a value names in a form which is not replaced.
+// warnOfOtherSpellings warns if a value refers to a variable that is set, but uses a syntax that is not expanded.
 func (d *decoder) warnOfOtherSpellings(n *yaml.Node, regex string) {
 	if d.getenv == nil {
 		return
@@ -51,7 +51,8 @@ func (d *decoder) warnOfOtherSpellings(n *yaml.Node, regex string) {
 	}
 }
 
-// valueOfVariable returns what stands for a match of variablePattern. Without d.getenv that is the match itself.
+// valueOfVariable returns the replacement for a match of variablePattern. If d.getenv is nil, it returns the match
+// unchanged.
 func (d *decoder) valueOfVariable(reference string, line int, regex string) string {
 	match := variablePattern.FindStringSubmatch(reference)
 	name, isEscaped := match[1], strings.HasPrefix(reference, "$$")

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// Verify has defaults for the flags of the commands verify and refill. Unless Every or RefillGaps is set, the node only
-// shows them to those commands, and nothing calls these URLs by itself. The keys of StorageVerify apply to one destination
-// only; see Config.VerifyOf.
+// Verify has defaults for the flags of the verify and refill commands. Unless Every or RefillGaps is set, the node only
+// passes them to those commands, and never calls these URLs automatically. The keys that also exist in StorageVerify
+// apply to one destination only; see Config.VerifyOf.
 type Verify struct {
 	Prometheus           []string `yaml:"prometheus,flow"`
 	PrometheusHTTPConfig string   `yaml:"prometheus_http_config"` // path of a file
@@ -52,7 +52,8 @@ func validateVerify(c *checker) {
 	}
 }
 
-// validateUnattended checks that the section says all that a person could say with flags.
+// validateUnattended checks that the section has everything that an automatic run needs, because no operator can add
+// flags to it.
 func (c *checker) validateUnattended(key string) {
 	hasOwnURL := slices.ContainsFunc(c.RemoteWrite, func(r RemoteWrite) bool { return r.storageVerify().QueryURL != "" })
 	if len(c.Verify.Prometheus) == 0 || c.Verify.QueryURL == "" && !hasOwnURL {
@@ -63,7 +64,8 @@ func (c *checker) validateUnattended(key string) {
 	}
 }
 
-// validateShownURL checks a URL that the commands get from the node, which shows no secrets.
+// validateShownURL checks a URL that the commands read from the node. The node never reveals secrets, so the URL must
+// not contain credentials.
 func (c *checker) validateShownURL(key, raw, example, fileKey string) {
 	if !strings.Contains(raw, "://") {
 		raw = "http://" + raw
@@ -77,7 +79,7 @@ func (c *checker) validateShownURL(key, raw, example, fileKey string) {
 	}
 }
 
-// withAbsolutePaths returns the section for a command that runs in another directory.
+// withAbsolutePaths returns the section with absolute file paths, for a command that runs in another directory.
 func (v Verify) withAbsolutePaths() Verify {
 	v.PrometheusHTTPConfig = absolutePath(v.PrometheusHTTPConfig)
 	v.QueryHTTPConfig = absolutePath(v.QueryHTTPConfig)
@@ -91,8 +93,8 @@ func absolutePath(path string) string {
 	return path
 }
 
-// showTenant puts the headers that name a destination's tenant back into its masked copy, so that `verify` reads that
-// tenant. Hash goes on masking them, because earlier releases must compute the same one.
+// showTenant restores the headers that name a destination's tenant in its masked copy, so that `verify` queries that
+// tenant. Hash still masks them, because older releases must compute the same hash.
 func (c *Config) showTenant(masked, plain *RemoteWrite) {
 	names := append([]string{plain.TenantHeader, "THANOS-TENANT", "AccountID", "ProjectID"}, c.Sources.TenantHeaders...)
 	namesTenant := func(header string) bool {

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// doubts find values with which a node runs, and which are probably mistakes.
+// doubts are the checks for values that are valid, but probably mistakes.
 var doubts = []func(*checker){
 	warnOfTinySizes,
 	warnOfTildeDirectory,
@@ -20,7 +20,7 @@ var doubts = []func(*checker){
 	warnOfRulesOnReplicaLabels,
 }
 
-// Warnings returns the values with which a node runs, and which are probably mistakes. Check includes them.
+// Warnings returns a warning for each value that is valid, but probably a mistake. Check includes these warnings.
 func (c *Config) Warnings() []Warning {
 	warnings, _ := c.check(doubts, time.Time{})
 	return warnings
@@ -54,7 +54,8 @@ func warnOfTildeDirectory(c *checker) {
 	}
 }
 
-// warnOfSameStorage finds destinations that differ in nothing that could send their samples to different places.
+// warnOfSameStorage finds destinations with the same URL, headers, HTTP settings and relabelling rules, which would
+// send each sample to the same place twice.
 func warnOfSameStorage(c *checker) {
 	for i, r := range c.RemoteWrite {
 		first := slices.IndexFunc(c.RemoteWrite[:i], func(other RemoteWrite) bool {
@@ -94,7 +95,7 @@ func warnOfRulesOnReplicaLabels(c *checker) {
 // secretFileKeys name the files whose whole content, without the spaces around it, is sent as a credential.
 var secretFileKeys = []string{"username_file", "password_file", "credentials_file", "client_secret_file"}
 
-// byteOrderMarks are those of UTF-8 and UTF-16. Editors and shells of Windows write them.
+// byteOrderMarks are the byte order marks of UTF-8 and UTF-16, which Windows editors and shells write.
 var byteOrderMarks = []string{"\xef\xbb\xbf", "\xff\xfe", "\xfe\xff"}
 
 func warnOfSecretFiles(c *checker) {

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// ExternalPath returns the path under which browsers reach the web port, without a slash at its end: that of
-// web.external_url, or else web.route_prefix. It is escaped as in a URL.
+// ExternalPath returns the path under which browsers reach the web port: the path of web.external_url, or else
+// web.route_prefix. It is URL-escaped, and has no trailing slash.
 func (w Web) ExternalPath() string {
 	if w.ExternalURL == "" {
 		return (&url.URL{Path: w.PathPrefix()}).EscapedPath()
@@ -16,8 +16,8 @@ func (w Web) ExternalPath() string {
 	return (&url.URL{Path: cleanPrefix(w.pathOfExternalURL())}).EscapedPath()
 }
 
-// PathPrefix returns what the paths of all routes begin with, without a slash at its end: web.route_prefix, or else the
-// path of web.external_url.
+// PathPrefix returns the prefix of all routes, without a trailing slash: web.route_prefix, or else the path of
+// web.external_url.
 func (w Web) PathPrefix() string { return cleanPrefix(cmp.Or(w.RoutePrefix, w.pathOfExternalURL())) }
 
 func (w Web) pathOfExternalURL() string {
