@@ -385,7 +385,26 @@ func (n *Node) Leave(ctx context.Context) error {
 
 // Remove takes a lost node out of the cluster. With force, the node may be alive. The nodes that stay must have a majority.
 func (n *Node) Remove(ctx context.Context, nameOrUUID string, force bool) error {
-	return n.membership.requestChange(ctx, changeRequest{Op: opRemove, Node: nameOrUUID, Force: force})
+	request := changeRequest{Op: opRemove, Node: nameOrUUID, Force: force}
+	mayBeDone := false
+	return n.membership.retryChange(ctx, func() error {
+		wasMember := n.hasMember(nameOrUUID)
+		err := n.membership.makeChange(ctx, request)
+		if mayBeDone && errors.Is(err, ErrUnknownNode) {
+			return nil // an earlier attempt removed the node, and then its leader lost the leadership or the response
+		}
+		mayBeDone = mayBeDone || wasMember
+		return err
+	})
+}
+
+func (n *Node) hasMember(nameOrUUID string) bool {
+	i := n.current.Load()
+	if i == nil {
+		return false
+	}
+	_, err := findMemberByName(i.members(), nameOrUUID)
+	return err == nil
 }
 
 // TransferLeadership makes the named node the leader. If name is empty, any other node becomes the leader.
