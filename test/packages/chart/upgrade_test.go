@@ -51,6 +51,17 @@ func TestUpgradeFrom130KeepsThePods(t *testing.T) {
 	}
 }
 
+func TestGracePeriodAllowsForARaisedElectionTimeout(t *testing.T) {
+	for values, want := range map[string]int64{
+		"": 30,
+		"extraArgs: [--cluster.election-timeout=12s]":                         120,
+		"extraEnv: [{name: HIGHLANDER_CLUSTER_ELECTION_TIMEOUT, value: 12s}]": 120,
+		`config: "{cluster: {election_timeout: 12s}}"`:                        120,
+	} {
+		expect.Equal(t, values, *nodesOf(t, render(t, values, nil)).Template.Spec.TerminationGracePeriodSeconds, want)
+	}
+}
+
 func TestFewerReplicasOnlyAfterTheNodesHaveLeft(t *testing.T) {
 	five := running(t, render(t, "replicas: 5", nil))
 	checkRefused(t, "replicas: 3", five, "cluster remove --force highlander-4", "cluster remove --force highlander-3",

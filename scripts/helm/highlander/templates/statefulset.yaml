@@ -41,7 +41,9 @@ spec:
       serviceAccountName: {{ quote . }}
       {{- end }}
       {{- include "highlander.podSettings" . | nindent 6 }}
-      terminationGracePeriodSeconds: 120   # a leader waits up to cluster.election_timeout for a successor
+      {{- /* A leader waits up to cluster.election_timeout for a successor. A changed period restarts the pods, so it is longer only if needed. */}}
+      {{- $settings := list .Values.config .Values.extraArgs .Values.extraEnv | toJson | lower | replace "-" "_" }}
+      terminationGracePeriodSeconds: {{ contains "election_timeout" $settings | ternary 120 30 }}
       containers:
         - name: highlander
           {{- include "highlander.containerSettings" . | nindent 10 }}
