@@ -92,7 +92,7 @@ test-integration: build vet
 
 test-release: export HIGHLANDER_RELEASE := 1
 test-release: deps exporters test test-integration
-	scripts/deps podman runc ip man systemctl
+	scripts/deps podman runc ip man systemctl sudo scp
 	cd test/packages && go test -count=1 -timeout 45m ./...
 
 exporters:
@@ -158,7 +158,7 @@ sim: export CGO_ENABLED := 0
 sim: export GOFLAGS := $(GOFLAGS) -trimpath -vet=off
 sim:
 	cd test/prompeer/sim && go test -count=1 -timeout 0 -run '^TestSeeds$$' -seeds $(SEEDS) -first-seed $(FIRST_SEED) \
-	  -ordinary=$(if $(ORDINARY),true,false) -show '$(SHOW)' -known '$(KNOWN)'
+	  -ordinary=$(if $(ORDINARY),true,false) -by-rate=$(if $(BY_RATE),true,false) -show '$(SHOW)' -known '$(KNOWN)'
 
 mutations: export CGO_ENABLED := 0
 mutations: export GOFLAGS := $(GOFLAGS) -trimpath -vet=off

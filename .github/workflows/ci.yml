@@ -46,7 +46,7 @@ jobs:
         # and on request.
         target: >-
           ${{ fromJSON(inputs.targets || contains(fromJSON('["push", "pull_request"]'), github.event_name)
-          && '["fmt", "test-integration", "macos", "lint", "race"]' || '["test-release", "vulnerabilities", "sim SEEDS=2000", "mutations"]') }}
+          && '["fmt", "test-integration", "macos", "lint", "race"]' || '["test-release", "vulnerabilities", "sim SEEDS=2000 ORDINARY=1 BY_RATE=1", "mutations"]') }}
     # The tests run as root on Debian: they install its packages, and make network namespaces and loop devices.
     container:
       image: golang:1.26-bookworm

@@ -18,6 +18,7 @@ const (
 	alarmClocks   = "clock_differs"
 	alarmTwice    = "source_twice"
 	alarmWithheld = "standby_withheld"
+	alarmOverload = "leader_overloaded"
 	alarmMissed   = "missed scrapes"
 	// alarmNoUp is due for a group that does not send `up`.
 	alarmNoUp = "no fills without up"
@@ -78,7 +79,7 @@ func readAlarms(leader *ingest.Handler, missed map[fsm.GroupID]uint64) (raised [
 		if f.LacksUp {
 			raised = append(raised, alarm{group: f.Group, kind: alarmNoUp})
 		}
-		if f.IsWithholding {
+		if f.IsWithholding && !f.LacksUp { // the status reports only the cause
 			raised = append(raised, alarm{group: f.Group, kind: alarmWithheld, jobs: []string{f.Withheld.Job, f.Withheld.Metric}})
 		}
 		if f.Differ || len(f.Configurations) > 0 {
@@ -100,6 +101,9 @@ func readAlarms(leader *ingest.Handler, missed map[fsm.GroupID]uint64) (raised [
 	}
 	for id := range leader.RecentlyCutOff() {
 		raised = append(raised, alarm{group: id, kind: alarmWithheld})
+	}
+	for _, o := range leader.Overloads() {
+		raised = append(raised, alarm{group: o.Group, kind: alarmOverload})
 	}
 	for _, d := range leader.PathDifferences() { // all queues of a simulated server get the same samples
 		raised = append(raised, alarm{group: d.Group, kind: alarmTwice, source: d.Source})

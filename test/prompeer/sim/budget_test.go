@@ -51,6 +51,7 @@ type tally struct {
 	mu               sync.Mutex
 	worlds, ordinary int
 	rows             map[string]*row
+	failedSeeds      []uint64
 }
 
 type row struct {
@@ -87,6 +88,9 @@ func (t *tally) add(o *outcome, shown []string, hasFailed bool) {
 	t.worlds++
 	if o.isOrdinary {
 		t.ordinary++
+	}
+	if hasFailed {
+		t.failedSeeds = append(t.failedSeeds, o.seed)
 	}
 	for _, name := range names {
 		t.row(name).add(o)

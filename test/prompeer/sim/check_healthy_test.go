@@ -96,7 +96,7 @@ func (v *view) checkAlarmsHaveCauses() {
 // isExplainedByGroup says whether an alarm tells the truth about how the group is set up.
 func (v *view) isExplainedByGroup(a alarm) bool {
 	switch a.kind {
-	case alarmTwice:
+	case alarmTwice, alarmOverload:
 		return false
 	case alarmClocks:
 		return v.group.skew() > guard

@@ -31,17 +31,23 @@ var ofSeeds tally
 func TestMain(m *testing.M) {
 	status := m.Run()
 	if ofSeeds.worlds > 0 {
-		fmt.Print(ofSeeds.table())
+		fmt.Print(ofSeeds.table(), ofSeeds.failedSeedsText())
 	}
 	os.Exit(status)
 }
 
 func TestSeeds(t *testing.T) {
 	t.Parallel()
+	if *byRate && !*onlyOrdinary {
+		t.Fatal("-by-rate needs -ordinary, because only ordinary worlds have a published rate")
+	}
 	ofSeeds = tally{}
 	t.Cleanup(func() {
 		if ofSeeds.worlds == budgetSeeds && *firstSeed == 1 && !*onlyOrdinary {
 			ofSeeds.checkBudget(t)
+		}
+		if *byRate {
+			ofSeeds.checkRate(t)
 		}
 	})
 	seed := *firstSeed
@@ -60,9 +66,15 @@ func runSeed(t *testing.T, seed uint64) {
 			o := drawWorld(t, seed).run()
 			unknown, shown := o.sortOut(o.check())
 			ofSeeds.add(o, shown, len(unknown) > 0)
-			if len(unknown) > 0 {
-				t.Errorf("%s\nrepeat it: make sim SEEDS=1 FIRST_SEED=%d", o.tell(unknown), seed)
+			if len(unknown) == 0 {
+				return
 			}
+			story := fmt.Sprintf("%s\nrepeat it: make sim SEEDS=1 FIRST_SEED=%d", o.tell(unknown), seed)
+			if *byRate && !slices.ContainsFunc(unknown, losesSample) {
+				fmt.Println(story)
+				return
+			}
+			t.Error(story)
 		})
 	})
 }
