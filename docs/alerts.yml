@@ -4,11 +4,11 @@
 #
 # critical: writes are rejected, or data is lost or soon will be. Everything else can wait until morning. Nothing fires for what
 # an operator did on purpose: skip, purge, pause, holding the feature level, or taking a destination out of the
-# configuration, unless its backlog goes on filling the disk.
+# configuration, unless its backlog keeps filling the disk.
 groups:
   - name: highlander
     rules:
-      # highlander finds its problems itself, and every node shows the same ones. One alert for each kind.
+      # highlander detects these problems itself, and every node shows the same ones. There is one alert for each kind.
       - alert: HighlanderCriticalProblem
         # A problem that comes and goes would restart `for` each time. It counts if it is there for a third of the time.
         expr: |
@@ -20,10 +20,10 @@ groups:
         for: 2m
         annotations: &problem
           summary: "highlander has a problem: {{ $labels.kind }}"
-          description: "`highlander status`, or the page of any node, says what it is about, since when, and what to do."
+          description: "`highlander status` or any node's status page shows what is wrong, when it began, and what to do."
           runbook_url: 'https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#{{ reReplaceAll "_" "-" $labels.kind }}'
       - alert: HighlanderProblem
-        # A destination that was taken out of the configuration counts only while a backlog grows that nothing is delivered of.
+        # A destination that was taken out of the configuration counts only while a backlog grows and nothing is delivered.
         expr: |
           max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="warning",kind!~"destination_behind|destination_unconfigured|feature_level_held|group_gap|destination_gap|gap_given_up|verify_findings|verify_overdue"}) > 0
           or (
@@ -48,10 +48,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "highlander has a problem that keeps coming back: {{ $labels.kind }}"
-          description: "It may be gone when you look. The page of any node, and the leader's log, show when it began and ended."
+          description: "It may not be active when you look. Any node's status page and the leader's log show when it began and ended."
           runbook_url: 'https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#{{ reReplaceAll "_" "-" $labels.kind }}'
       - alert: HighlanderDestinationBehind
-        # In place of the warning destination_behind, and whatever the cause: an outage, a link that comes and goes, or a slow
+        # Replaces the warning destination_behind, and fires for any cause: an outage, a link that comes and goes, or a slow
         # storage. After a pause, the destination gets time to catch up.
         expr: |
           max by (cluster, namespace, job, destination) (max_over_time(highlander_destination_lag_seconds[5m])) > 300
@@ -61,33 +61,33 @@ groups:
         annotations:
           summary: "destination {{ $labels.destination }} is {{ $value | humanizeDuration }} behind"
           description: >-
-            Queries and rules at the storage lack the samples that wait in the log. `highlander status` shows the cause and how
-            long the disk lasts, and `highlander destination history` the outages.
+            Queries and rules at the storage do not see the samples that are still waiting in highlander. `highlander status` shows
+            the cause and how long the disk will last. `highlander destination history` lists the outages.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#destination-behind
       - alert: HighlanderGap
-        # In place of the kinds group_gap and destination_gap: a gap is final when it is listed, and this names what lacks it.
+        # Replaces the kinds group_gap and destination_gap, and names the group and destination. A listed gap is final, so no `for`.
         expr: max by (cluster, namespace, job, tenant, group, destination, cause) (highlander_gap_problems) > 0
         labels: {severity: warning}
         annotations:
-          summary: 'a period is missing of {{ or $labels.group "several groups" }} at {{ or $labels.destination "all destinations" }}: {{ $labels.cause }}'
+          summary: 'samples of {{ or $labels.group "several groups" }} are missing at {{ or $labels.destination "all destinations" }}: {{ $labels.cause }}'
           description: >-
-            `highlander gap list` shows the period. The Prometheus servers may still have it in their own databases. The alert ends
-            after a day, or with `highlander gap acknowledge`.
+            `highlander gap list` shows the period. The Prometheus servers may still have it in their own databases. The alert
+            resolves after a day, or when you run `highlander gap acknowledge`.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#group-gap
       - alert: HighlanderGapGivenUp
         expr: max by (cluster, namespace, job, destination) (highlander_refills_given_up) > 0
         labels: {severity: warning}
         annotations:
           summary: "highlander cannot refill a gap at {{ $labels.destination }} automatically"
-          description: "`highlander gap list` says why. The alert ends when the gap is closed or acknowledged."
+          description: "`highlander gap list` shows why. The alert resolves when the gap is closed or acknowledged."
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#gap-given-up
       - alert: HighlanderVerifyFindings
-        # Also for a run of the timer or of a person. A gap that closes by itself has done so within half an hour.
+        # Also fires after a manual run or a run of the systemd timer. A gap that closes automatically does so within half an hour.
         expr: max by (cluster, namespace, job, destination) (highlander_verify_findings) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "the samples at {{ $labels.destination }} differ from those of the Prometheus servers"
+          summary: "the samples at {{ $labels.destination }} differ from the samples on the Prometheus servers"
           description: "`highlander verify --destination {{ $labels.destination }}` on a node shows the findings, and what to do about each."
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#verify-findings
       - alert: HighlanderVerifyOverdue
@@ -95,11 +95,11 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "no verify of {{ $labels.destination }} has finished for twice verify.every"
+          summary: "no verify run for {{ $labels.destination }} has finished in twice the verify.every interval"
           description: "`highlander verify --destination {{ $labels.destination }}` on the leader shows why it fails."
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#verify-overdue
 
-      # What highlander cannot say itself.
+      # Conditions that highlander cannot report itself.
       - alert: HighlanderDown
         # The second part is for nodes that come and go, as in HighlanderCriticalProblem.
         expr: |
@@ -109,10 +109,10 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "no node of {{ $labels.job }} responds"
+          summary: "no node of {{ $labels.job }} is responding"
           description: >-
-            Nobody takes writes. The sources keep their samples for about two hours, unless they are restarted or their
-            remote_write is changed. Start the nodes; if they run, fix the way to them.
+            Probably no node is accepting writes. The sources keep their samples for about two hours, unless they are restarted or
+            their remote_write is changed. Start the nodes. If they are running, fix the network between Prometheus and the nodes.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#highlander-down
       - alert: HighlanderAbsent
         # Pods that are gone have no `up`. A cluster is remembered for a day; without any, the alert has no labels to keep. The
@@ -129,7 +129,7 @@ groups:
             on purpose, silence this alert for a day.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#highlander-down
       - alert: HighlanderWritesRejected
-        # Standbys get a 503 as well when there is no room for their samples; they are no reason to wake anybody.
+        # Standbys also get a 503 when there is no room for their samples. Those responses are not worth a page.
         expr: |
           sum by (cluster, namespace, job) (rate(highlander_ingest_request_duration_seconds_count{code="503"}[5m]))
             - sum by (cluster, namespace, job) (rate(highlander_standby_buffer_full_total[5m]))
@@ -140,11 +140,11 @@ groups:
           summary: "many writes get a 503"
           description: >-
             Nothing is lost yet: the sources keep their samples for about two hours, unless they are restarted or their
-            remote_write is changed. `highlander status` begins with the reason; so do the responses in the sources' logs.
+            remote_write is changed. `highlander status` and the responses in the sources' logs show the reason.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#writes-rejected
       - alert: HighlanderSamplesRejected
-        # The first rejection for a reason makes a series that begins above 0, which is no increase of it. It is new where the
-        # node was scraped before.
+        # The first rejection for a reason creates a series that starts above 0, which increase() misses. So a series also counts
+        # if it is new on a node that was already being scraped.
         expr: |
           max by (cluster, namespace, job, tenant, group, reason) (
             increase(highlander_group_samples_rejected_total[15m]) > 0
@@ -155,11 +155,11 @@ groups:
         annotations:
           summary: "group {{ $labels.group }} sends samples that are rejected: {{ $labels.reason }}"
           description: >-
-            They are lost, because Prometheus does not repeat a request that gets a 400. Its log has the whole reason. Fix
-            the series in the target or the rule that makes them.
+            These samples are lost, because Prometheus does not retry a request that gets a 400. Its log has the full reason. Fix
+            the target or the rule that produces the invalid series.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#samples-rejected
       - alert: HighlanderSamplesDropped
-        # As above. relabel, disabled, skipped and purged are an operator's wish. out_of_order and duplicate are samples that a storage got
+        # As above. relabel, disabled, skipped and purged are intentional. out_of_order and duplicate are samples that a storage got
         # twice, as after a change of leader.
         expr: |
           max by (cluster, namespace, job, destination, reason) (
@@ -171,12 +171,13 @@ groups:
         annotations:
           summary: "samples for destination {{ $labels.destination }} were dropped: {{ $labels.reason }}"
           description: >-
-            full: the log or max_backlog_bytes was full under `when_full: drop_oldest`; give it more room, or fix the
-            destination. too_old: older than sample_age_limit, or than the destination takes. refused: more than there is room for
-            as dead letters, or it did not say which. dead_letters_full: storage.dead_letter_max_bytes. invalid:
-            write_relabel_configs spoiled their labels. unsendable: their batch in the log cannot be read; the leader's log says
-            why. unconfirmed: it refused a part without saying how much; most may be stored. custom_buckets: such histograms need
-            remote write 2.0. replay_no_room: a replay was too slow for the log.
+            full: the log was full or the backlog reached max_backlog_bytes, with `when_full: drop_oldest`; raise the limit, or fix
+            the destination. too_old: the samples were older than sample_age_limit, or than the storage accepts. refused: the
+            storage refused more samples than fit into the dead letters, or did not say which ones. dead_letters_full: the dead
+            letters reached storage.dead_letter_max_bytes. invalid: write_relabel_configs produced invalid labels. unsendable: a
+            batch in the log cannot be read; the leader's log output says why. unconfirmed: the storage refused part of a request
+            without saying how much; most of the samples may be stored. custom_buckets: histograms with custom buckets need remote
+            write 2.0. replay_no_room: a slow replay was aborted before it could fill the log.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#samples-dropped
       - alert: HighlanderNodeBehind
         expr: |
@@ -187,19 +188,19 @@ groups:
         annotations:
           summary: "node {{ $labels.instance }} is more than five minutes behind"
           description: >-
-            It does not follow the log: a slow disk (highlander_wal_fsync_duration_seconds), a slow network, or it is catching
-            up with an empty disk, which ends by itself. Until then it protects nothing.
+            The node adds no redundancy until it has caught up with the leader. If it started with an empty disk, wait. Otherwise
+            check its disk (highlander_wal_fsync_duration_seconds) and its network.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#node-behind
       - alert: HighlanderNodeRestarts
-        # A node that is started again at once is hardly ever seen to be down.
+        # A node that restarts immediately is rarely seen as down.
         expr: changes(process_start_time_seconds{job=~".*highlander.*"}[30m]) >= 4
         labels: {severity: warning}
         annotations:
           summary: "node {{ $labels.instance }} keeps restarting"
-          description: "The end of its last log says why it has exited. If it says nothing, the node may have run out of memory."
+          description: "The end of its previous log output shows why it exited. If there is no reason, it may have run out of memory."
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#node-restarts
       - alert: HighlanderSampleRateJumped
-        # Three times the group's median rate, and 100 samples a second more. A source that catches up sends more too, but
+        # Three times the group's median rate, and 100 samples per second more. A source that catches up sends more too, but
         # then its newest sample advances faster than the clock.
         expr: |
           max by (cluster, namespace, job, tenant, group) (rate(highlander_group_samples_accepted_total[10m]))

@@ -52,7 +52,7 @@ tests:
           - exp_labels: {job: highlander, kind: no_majority, severity: critical}
             exp_annotations:
               summary: "highlander has a problem: no_majority"
-              description: "`highlander status`, or the page of any node, says what it is about, since when, and what to do."
+              description: "`highlander status` or any node's status page shows what is wrong, when it began, and what to do."
               runbook_url: "https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#no-majority"
       - alertname: HighlanderProblem
         eval_time: 50m
@@ -60,7 +60,7 @@ tests:
           - exp_labels: {job: highlander, kind: node_down, severity: warning}
             exp_annotations:
               summary: "highlander has a problem: node_down"
-              description: "`highlander status`, or the page of any node, says what it is about, since when, and what to do."
+              description: "`highlander status` or any node's status page shows what is wrong, when it began, and what to do."
               runbook_url: "https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#node-down"
 
   - name: "what an operator does on purpose"
@@ -99,7 +99,7 @@ tests:
           - exp_labels: {job: highlander, kind: destination_unconfigured, severity: warning}
             exp_annotations:
               summary: "highlander has a problem: destination_unconfigured"
-              description: "`highlander status`, or the page of any node, says what it is about, since when, and what to do."
+              description: "`highlander status` or any node's status page shows what is wrong, when it began, and what to do."
               runbook_url: "https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#destination-unconfigured"
       - {alertname: HighlanderProblem, eval_time: 45m, exp_alerts: []}
 
