@@ -41,6 +41,6 @@ func (m scrape) sendGaps(list api.GapList, now time.Time) {
 	}
 	for c, n := range problems {
 		m.withLabel("tenant", c.tenant).withLabel("group", c.group).withLabel("destination", c.destination).withLabel("cause", c.cause).
-			gauge("gap_problems", "Open gaps of the last day for which highlander was away, rejected writes or dropped samples.", float64(n))
+			gauge("gap_problems", "Open gaps of the last day that arose because highlander was unavailable, rejected writes or dropped samples.", float64(n))
 	}
 }

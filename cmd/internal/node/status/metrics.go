@@ -35,7 +35,7 @@ func (collector) Describe(chan<- *prometheus.Desc) {}
 func (c collector) Collect(out chan<- prometheus.Metric) {
 	s, m := c.reporter, scrape{out: out, descs: map[string]*prometheus.Desc{}}
 	groups, left := s.deps.State.LargestGroups(shownBytesMax)
-	m.gauge("groups_left_out", "Groups that metrics and status do not show, as there are too many.", float64(left))
+	m.gauge("groups_left_out", "Groups omitted from the metrics and the status because there are too many.", float64(left))
 	for i := range groups {
 		m.sendGroup(&groups[i], s.SourceStatus(groups[i]))
 	}
@@ -53,7 +53,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 		}
 		m.gauge("cluster_failures_tolerated", "Nodes that may still fail before writes stop.", float64(members.FailuresTolerated()))
 	}
-	m.withLabel("hash", s.configHash()).gauge("config_info", "A metric with a constant 1, labeled by the hash of the configuration, without what may differ from node to node.", 1)
+	m.withLabel("hash", s.configHash()).gauge("config_info", "A metric with a constant 1, labeled by the hash of the configuration, excluding node-specific settings.", 1)
 	m.gauge("config_last_reload_successful", "Whether the last reload of the configuration succeeded.", oneIf(s.deps.Reloads.Failed() == nil))
 	m.gauge("config_last_reload_success_timestamp_seconds", "When the configuration was last loaded successfully.", float64(s.deps.Reloads.SucceededAt().UnixNano())/1e9)
 	for _, certificate := range s.deps.Config().Certificates() {
@@ -66,9 +66,9 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 		"or a backlog reaches its max_backlog_bytes; "+
 		"NaN while no samples arrive, and just after the start.", *cmp.Or(s.flow.Load().cover, new(math.NaN())))
 	m.gauge("storage_free_bytes", "Bytes free on the disk of the data directory.", float64(room.FreeBytes))
-	m.gauge("storage_max_bytes", "Bytes that this node's log may take: storage.max_bytes.", float64(s.deps.Config().Storage.MaxBytes))
+	m.gauge("storage_max_bytes", "Size limit of this node's log: storage.max_bytes.", float64(s.deps.Config().Storage.MaxBytes))
 	open, refused := c.web.Connections()
-	m.gauge("web_connections", "Connections that the web port has.", float64(open))
+	m.gauge("web_connections", "Open connections on the web port.", float64(open))
 	m.counter("web_connections_refused_total", "Connections that the web port closed because it had too many.", refused)
 	m.withLabel("version", s.deps.Version).withLabel("revision", version.GetRevision()).withLabel("branch", version.Branch).withLabel("date", version.BuildDate).
 		withLabel("goversion", runtime.Version()).withLabel("goos", runtime.GOOS).withLabel("goarch", runtime.GOARCH).
@@ -78,8 +78,8 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 func (m scrape) sendGroup(g *fsm.Group, sources []api.SourceStatus) {
 	group := m.withLabel("tenant", g.ID.Tenant).withLabel("group", g.ID.Name)
 	group.counter("group_samples_accepted_total", "Samples that were accepted for delivery.", g.Samples.Accepted)
-	group.counter("group_samples_deduplicated_total", "Samples of a new current source that the one before it had delivered already, and samples that were left out for fills.", g.Samples.Deduplicated)
-	group.counter("group_samples_duplicate_total", "Samples of requests that came again and had been accepted before.", g.Samples.Duplicate)
+	group.counter("group_samples_deduplicated_total", "Samples of a new current source that the previous one had already delivered, and samples omitted because of fills.", g.Samples.Deduplicated)
+	group.counter("group_samples_duplicate_total", "Samples in repeated requests that had already been accepted.", g.Samples.Duplicate)
 	for reason, count := range g.Samples.Rejected {
 		group.withLabel("reason", reason).counter("group_samples_rejected_total", "Samples that were rejected permanently.", count)
 	}
@@ -87,7 +87,7 @@ func (m scrape) sendGroup(g *fsm.Group, sources []api.SourceStatus) {
 		group.withLabel("reason", reason).counter("group_switchovers_total", "Switchovers of a group.", count)
 	}
 	group.gauge("group_standby_requests_buffered", "Requests of standbys that are buffered for a switchover.", float64(g.Standby.Buffered))
-	group.counter("group_standby_requests_discarded_total", "Buffered requests of standbys that were not needed: the current source had delivered the same.", g.Standby.Discarded)
+	group.counter("group_standby_requests_discarded_total", "Buffered requests of standbys that were not needed: the current source had delivered the same data.", g.Standby.Discarded)
 	group.counter("group_standby_requests_backfilled_total", "Requests of standbys that a switchover has written to the log.", g.Standby.Backfilled)
 	group.sendStandbySamples(g)
 
@@ -110,11 +110,11 @@ func (m scrape) sendGroup(g *fsm.Group, sources []api.SourceStatus) {
 	}
 	for _, source := range sources {
 		of := group.withLabel("source", source.Name)
-		of.counter("source_samples_filled_total", "Samples of a standby that were accepted because the current source had none there.", source.Filled)
+		of.counter("source_samples_filled_total", "Samples of a standby that were accepted because the current source had missed them.", source.Filled)
 		of.gauge("source_current", "Whether the source is its group's current one.", oneIf(source.Name == fsm.ServerOf(g.Current)))
 		of.gauge("source_newest_sample_timestamp_seconds", "Timestamp of the newest sample of a source.", unixSeconds(source.NewestSampleAt))
 		of.gauge("source_last_request_timestamp_seconds", "When a source sent its last request; 0 if that is not known.", unixSeconds(source.LastRequestAt))
-		of.gauge("source_coverage_ratio", "Samples per second of a source against those of the current one; 0 if not known.", source.Coverage)
+		of.gauge("source_coverage_ratio", "Ratio of a source's sample rate to the current source's; 0 if not known.", source.Coverage)
 	}
 }
 
@@ -151,7 +151,7 @@ func (m scrape) sendProblems(list []api.Problem) {
 		counts[class{p.Kind, p.Severity}]++
 	}
 	for c, n := range counts {
-		m.withLabel("kind", c.kind).withLabel("severity", c.severity).gauge("problem", "Problems that an operator should know now, by kind. highlander status says what to do.", float64(n))
+		m.withLabel("kind", c.kind).withLabel("severity", c.severity).gauge("problem", "Current problems, by kind and severity. highlander status shows what to do.", float64(n))
 	}
 }
 

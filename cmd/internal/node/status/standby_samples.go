@@ -31,12 +31,12 @@ func describeStandbys(status *api.GroupStatus, g *fsm.Group, table *ingest.FillS
 func (m scrape) sendStandbySamples(g *fsm.Group) {
 	s := &g.StandbySamples
 	m.counter("group_standby_samples_stored_total", "Samples of standbys that were stored as fills, in backfills or in late batches.", s.Stored)
-	m.counter("group_standby_samples_covered_total", "Samples of standbys that were discarded because their series has no hole there.", s.Covered)
+	m.counter("group_standby_samples_covered_total", "Samples of standbys that were discarded because their series has no hole at that time.", s.Covered)
 	withheld := map[string]uint64{"unsafe_fill": 0} // so that a healthy pair has the metric too
 	maps.Copy(withheld, s.Withheld)
 	for reason, count := range withheld {
 		m.withLabel("reason", reason).counter("group_standby_samples_withheld_total",
-			"Samples of standbys that the log lacks, and that were discarded because they could be false.", count)
+			"Samples of standbys that are missing from the log, but were discarded because storing them could produce wrong data.", count)
 	}
 	for reason, count := range s.Unexamined {
 		m.withLabel("reason", reason).counter("group_standby_samples_unexamined_total",
@@ -44,6 +44,6 @@ func (m scrape) sendStandbySamples(g *fsm.Group) {
 	}
 	m.gauge("group_standby_samples_pending", "Samples in the standby buffer.", float64(s.Pending))
 	in, out := g.Throughput()
-	m.counter("group_samples_in_total", "Samples that all sources have sent, without those in the standby buffer.", in)
+	m.counter("group_samples_in_total", "Samples that all sources have sent, excluding those in the standby buffer.", in)
 	m.counter("group_samples_out_total", "Samples of highlander_group_samples_in_total that were accepted for delivery.", out)
 }

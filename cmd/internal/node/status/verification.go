@@ -30,9 +30,9 @@ func (m scrape) sendVerifications(f *unattended.Facts) {
 		name := f.Destinations[i].Name
 		v, of := byName[name], m.withLabel("destination", name)
 		of.gauge("refills_given_up", "Open gaps that the cluster has stopped trying to refill at the destination.", givenUp[name])
-		of.gauge("verify_findings", "Whether verify has findings that still count.", oneIf(v.HasFindings()))
+		of.gauge("verify_findings", "Whether verify has open findings.", oneIf(v.HasFindings()))
 		of.gauge("verify_last_run_timestamp_seconds", "When the last run of verify ended, with any result; 0 if none has.", seconds(v.LastAt))
-		of.gauge("verify_overdue", "Whether no run of verify has finished for twice verify.every.", oneIf(v.IsOverdue))
+		of.gauge("verify_overdue", "Whether no verify run has finished in twice the verify.every interval.", oneIf(v.IsOverdue))
 		of.gauge("verify_proven_timestamp_seconds", "The end of the verified time range; 0 if there is none.", seconds(v.Proven.To))
 	}
 }
