@@ -14,7 +14,7 @@ func TestWrongClockOfTheNodeIsNamed(t *testing.T) {
 		kind, want string
 		problems   int
 	}{
-		{-3 * time.Hour, "clock_differs", "The clock of n1 is behind those of the sources by 3h", 1},
+		{-3 * time.Hour, "clock_differs", "The clock of n1 is behind the sources' clocks by 3h", 1},
 		{3 * time.Hour, "source_behind", "check the clock of n1", 2},
 	} {
 		n := start(t, withDestination(newStorage(t).URL))

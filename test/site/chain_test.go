@@ -96,7 +96,7 @@ func returnWithBacklog(t *testing.T, bytesPerSecond int, isNewestFirst bool) {
 	hasOvertaken := false
 	expect.EventuallyWithin(t, 8*time.Minute, "the end of the backlog", func() error {
 		scrapeFor(chainStep)
-		hasOvertaken = hasOvertaken || strings.Contains(b.node.Command("status").Stdout, "New samples go first")
+		hasOvertaken = hasOvertaken || strings.Contains(b.node.Command("status").Stdout, "New samples are sent first")
 		d, err := b.node.Destination("central")
 		return errors.Join(err, expect.ErrorUnless(d.Backlog.Samples <= 2*chainSeries, "%+v", d.Backlog))
 	})

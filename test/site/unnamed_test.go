@@ -138,7 +138,7 @@ func strangerIsDiscarded(f *fleet, hasNames bool, storeOnlyCurrent func(*fleet))
 	f.waitFirstSource()
 	storeOnlyCurrent(f)
 	f.startAgent(stranger, "west", time.Second, fastInterval)
-	f.waitProblem(kind, "no replicas", "pinned or has fill: false")
+	f.waitProblem(kind, "not replicas", "pinned or has fill: false")
 	f.watch(time.Minute)
 	whole := period{f.began, f.settle()}
 

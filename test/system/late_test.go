@@ -167,7 +167,7 @@ func TestLateSamplesLeaveRoomForLiveOnes(t *testing.T) {
 		run++
 		query := fmt.Sprintf("/v1/late?group=g&run=%d&destination=%s", run, r.Storage.Name)
 		status, answer := callAdmin(t, n, http.MethodPost, query, body)
-		isFull := status == http.StatusServiceUnavailable && strings.Contains(answer, "the rest is for live samples")
+		isFull := status == http.StatusServiceUnavailable && strings.Contains(answer, "the rest is reserved for live samples")
 		return expect.ErrorUnless(isFull, "%d %s", status, answer)
 	})
 	writePresent(t, n)
@@ -179,5 +179,5 @@ func TestLateSamplesWaitForTheUpgrade(t *testing.T) {
 	r := harness.NewRig(t, 1).Set("cluster", "max_feature_level", 4).Start()
 	writePresent(t, r.Nodes[0])
 	query, body := "group=g&run=1&destination="+r.Storage.Name, lateBody(time.Now().Add(-time.Hour))
-	expectLateWrite(t, r.Nodes[0], query, body, http.StatusConflict, "wait for the upgrade")
+	expectLateWrite(t, r.Nodes[0], query, body, http.StatusConflict, "need feature level 5")
 }

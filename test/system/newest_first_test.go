@@ -68,7 +68,7 @@ func overtakeThreeTimes(t *testing.T, web, writeURL, window string) {
 			return errors.Join(err, expect.ErrorUnless(areAllFresh, "%v of %d series have a new sample", fresh, series))
 		})
 		status := strings.Join(strings.Fields(r.Leader().Command("status").Stdout), " ")
-		if !strings.Contains(status, "New samples go first") || !strings.Contains(status, "The storage still lacks") {
+		if !strings.Contains(status, "New samples are sent first") || !strings.Contains(status, "The storage is still missing") {
 			t.Fatalf("after outage %d, no overtaken backlog is left: %s", outage+1, status)
 		}
 	}

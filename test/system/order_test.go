@@ -78,6 +78,6 @@ func TestLargeLossAsOutOfOrderIsAProblemAtOnce(t *testing.T) {
 	harness.WriteTo(t, to, scrapeAt("app", 50, at.Add(-time.Second))...)
 	expect.Eventually(t, "the problem", func() error {
 		status, _ := c.Nodes[0].OwnCommand("status")
-		return expect.ErrorUnless(strings.Contains(status, "lts has refused 50 of a minute's 100 samples"), "%s", status)
+		return expect.ErrorUnless(strings.Contains(status, "lts has refused 50 of 100 samples"), "%s", status)
 	})
 }

@@ -96,7 +96,7 @@ func TestStatusQuotesTheStorageForDroppedSamples(t *testing.T) {
 	requireText(t, strings.Join(strings.Fields(n.Must("destination", "list")), " "), "last drop as", said)
 	_, page, err := n.Get("/")
 	expect.NoError(t, err)
-	requireText(t, page, "Last drop as", said)
+	requireText(t, page, "Last drop (", said)
 	requireText(t, n.Process.Output(), said)
 }
 

@@ -34,7 +34,7 @@ func TestNewerDirectoryStaysUntouched(t *testing.T) {
 			_, n := withFixture(t, harness.Release100)
 			change(t, n.Dir)
 			expect.NoError(t, os.Remove(filepath.Join(n.Dir, "lock")), os.Remove(filepath.Join(n.Dir, "node.json.tmp")))
-			const text = "written by a newer version of highlander, and stays unchanged"
+			const text = "written by a newer version of highlander, and was left unchanged"
 			checkRefused(t, n, text, "run", "cluster recover")
 			if got := n.Command("wal", "verify"); !strings.Contains(got.Stderr, text) {
 				t.Errorf("wal verify: %+v, want %q", got, text)

@@ -22,7 +22,7 @@ func TestGapIsRefilledAtEachDestinationWithoutFlags(t *testing.T) {
 	r.WaitDrained("second")
 	r.waitGapListed()
 
-	const advice = "second has no query URL: add verify.query_url to its entry of remote_write"
+	const advice = "second has no query URL: add verify.query_url to its remote_write entry"
 	expectOutput(t, node.Command("refill", "--gap", "1", "--yes"), 0, "samples to lts", "second still lacks that period", advice)
 	expectOutput(t, node.Command("gap", "list"), 0, "refill --gap 2", advice)
 	expectOutput(t, node.Command("refill", "--gap", "2", "--yes"), 1, advice)

@@ -27,7 +27,7 @@ func TestGapClosesAtTwoStorages(t *testing.T) {
 		time.Sleep(12 * time.Minute)
 		s.first.process.Terminate(t)
 		s.waitForGapStates(8*time.Minute, "closed open")
-		s.waitPrinted(time.Minute, "Gap 2 at first waits: the destination is not delivering", "gap", "list")
+		s.waitPrinted(time.Minute, "Gap 2 at first is waiting: the destination is not delivering", "gap", "list")
 		s.first.start()
 		s.waitForGapStates(8*time.Minute, "closed closed")
 		s.expectRestored()
@@ -71,7 +71,7 @@ func newTwoStorageOutage(t *testing.T) *twoStorageOutage {
 		time.Sleep(15 * time.Second)
 	}
 	s.Start().WaitReady()
-	s.waitPrinted(5*time.Minute, "Gap 1 at second waits: it ended less than 15 minutes ago", "gap", "list")
+	s.waitPrinted(5*time.Minute, "Gap 1 at second is waiting: it ended less than 15 minutes ago", "gap", "list")
 	return s
 }
 

@@ -39,7 +39,7 @@ func TestLeaderVerifiesTheTimeSinceTheLastRun(t *testing.T) {
 	node.Set("verify", "query_url", r.storage.query)
 	node.Set("verify", "every", "20m")
 	node.Reload()
-	r.waitPrinted(2*time.Minute, "differ from those of the Prometheus servers", "status")
+	r.waitPrinted(2*time.Minute, "differ from the samples on the Prometheus servers", "status")
 
 	expectOutput(t, node.Command("refill"), 0, "The storage is complete.")
 	r.waitPrinted(2*time.Minute, "found nothing missing", "status")

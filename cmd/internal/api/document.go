@@ -48,7 +48,7 @@ func (d *Document) Summary() string {
 		effects[p.Effect] = true
 	}
 	if d.Stale && !effects[WritesRejected] { // its list of problems is old too
-		return "No leader responds: it is not known whether writes are accepted."
+		return "No leader is responding: it is not known whether writes are accepted."
 	}
 	writes, data := "Writes are accepted", "gaps are not recorded yet"
 	if effects[WritesRejected] {

@@ -47,6 +47,6 @@ func TestSummaryOfProblems(t *testing.T) {
 
 func TestSummaryWithoutALeaderClaimsNothing(t *testing.T) {
 	stale := api.Document{Stale: true}
-	expect.Equal(t, "summary", stale.Summary(), "No leader responds: it is not known whether writes are accepted.")
+	expect.Equal(t, "summary", stale.Summary(), "No leader is responding: it is not known whether writes are accepted.")
 	expect.Equal(t, "state of a destination", stale.StateText(api.DestinationStatus{State: "up"}), "unknown")
 }

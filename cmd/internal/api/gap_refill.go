@@ -45,9 +45,9 @@ var refillTexts = map[RefillReason]string{
 	RefillAwaitsServers:  "a server of its group cannot be read, or is not in verify.prometheus",
 	RefillAwaitsStorage:  "the storage cannot be queried, or its out-of-order window cannot be checked",
 	RefillFailed:         "the refill has failed",
-	RefillNotShown:       "a refill has sent to it, and the storage does not show all samples",
-	RefillIncomplete:     "a part of it could not be refilled",
-	RefillOldLabels:      "labels have changed since",
+	RefillNotShown:       "samples were sent, but the storage's queries do not return all of them",
+	RefillIncomplete:     "part of it could not be refilled",
+	RefillOldLabels:      "labels have changed since then",
 	RefillOutsideWindow:  "it is older than the storage accepts",
 	RefillExpired:        "it ended more than a day ago",
 }
@@ -110,7 +110,7 @@ func (g *Gap) RefillText() string {
 func (r *GapRefill) describe(gap string) string {
 	reason, after := cmp.Or(refillTexts[r.Reason], string(r.Reason)), ""
 	if r.Reason == RefillIncomplete && r.Failure == "" {
-		reason = "no server has a part of it, or it is not certain which series belong there"
+		reason = "part of it is missing on every server, or it is unclear which series to restore"
 	}
 	if r.Failure != "" {
 		reason += " (" + r.Failure + ")"
@@ -120,11 +120,11 @@ func (r *GapRefill) describe(gap string) string {
 	}
 	switch {
 	case r.IsGivenUp:
-		return fmt.Sprintf("The cluster has given up %s%s: %s.", gap, after, reason)
+		return fmt.Sprintf("The cluster has given up on %s%s: %s.", gap, after, reason)
 	case r.Reason == RefillRunning:
 		return text.Capitalize(gap) + " is being refilled."
 	}
-	return fmt.Sprintf("%s waits%s: %s.", text.Capitalize(gap), after, reason)
+	return fmt.Sprintf("%s is waiting%s: %s.", text.Capitalize(gap), after, reason)
 }
 
 // QueryURLText returns advice to configure a query URL if the gap is open and its destination has none. Otherwise it

@@ -76,7 +76,7 @@ func (g *Gap) PeriodText() string {
 }
 
 var causeTexts = map[string]string{
-	fsm.CauseAway:       "highlander was away",
+	fsm.CauseAway:       "highlander was unavailable",
 	fsm.CauseRejected:   "writes were rejected",
 	fsm.CauseSilent:     "the sources sent nothing",
 	fsm.CauseRepair:     "lost in a repair",

@@ -16,8 +16,8 @@ type Link struct {
 }
 
 // WindowAdvice explains the benefit of an out-of-order window for a destination that refuses repeated requests.
-const WindowAdvice = "With an out-of-order window of an hour or more, the storage would get a backlog regrouped by " +
-	"series: about a tenth of the bytes, and many scrapes in each round trip."
+const WindowAdvice = "With an out-of-order window of an hour or more, highlander could regroup the backlog by " +
+	"series, which takes about a tenth of the bytes and sends many scrapes per round trip."
 
 // LinkText describes the connection to a destination, for example "240KiB/s, 12 requests interrupted in 5 min". It
 // includes the speed only while the destination is up, and is empty if there is nothing to say.

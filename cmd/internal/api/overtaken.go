@@ -24,10 +24,10 @@ type Overtaken struct {
 func (d DestinationStatus) NewestFirstText() (sentences string) {
 	if o := d.Overtaken; o != nil {
 		const layout = "Jan 2 15:04"
-		sentences = fmt.Sprintf("New samples go first, and are %s behind. The storage still lacks %s from %s to %s UTC",
+		sentences = fmt.Sprintf("New samples are sent first, and are %s behind. The storage is still missing %s from %s to %s UTC",
 			text.Seconds(max(o.FreshSeconds, 1)), text.Count(o.Samples, "sample"), o.From.UTC().Format(layout), o.To.UTC().Format(layout))
 		if o.DoneInSeconds > 0 {
-			sentences += ", for about " + text.Seconds(o.DoneInSeconds) + " more"
+			sentences += ", which will take about " + text.Seconds(o.DoneInSeconds) + " to send"
 		}
 		sentences += "."
 	}

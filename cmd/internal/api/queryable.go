@@ -25,6 +25,6 @@ func QueryableDestinations(c *config.Config) (names []string) {
 
 // QueryURLAdvice says how to give a destination a query URL.
 func QueryURLAdvice(destination string) string {
-	return fmt.Sprintf("%s has no query URL: add verify.query_url to its entry of remote_write, or name its storage with --query-url",
+	return fmt.Sprintf("%s has no query URL: add verify.query_url to its remote_write entry, or pass --query-url",
 		text.Name(destination))
 }

@@ -54,7 +54,7 @@ func UptimeText(ratio float64) string { return fmt.Sprintf("%g %%", math.Floor(r
 func (h *DestinationHistory) Summary() string {
 	const minute = "2006-01-02 15:04"
 	if h.NotTried {
-		return "Not tried yet: no delivery and no outage is recorded."
+		return "Not tried yet: no delivery or outage has been recorded."
 	}
 	if h.Longest == nil {
 		return fmt.Sprintf("No outage since %s UTC.", h.Since.Format(minute))

@@ -66,7 +66,7 @@ func (v *Verification) HasFindings() bool { return !v.Findings.To.IsZero() }
 
 var resultTexts = map[string]string{
 	fsm.VerifyComplete: "found nothing missing", fsm.VerifyFindings: "had findings", fsm.VerifyFailed: "failed",
-	fsm.VerifyWaiting: "found samples still on their way",
+	fsm.VerifyWaiting: "found samples still waiting for delivery",
 }
 
 const minuteLayout = "2006-01-02 15:04"

@@ -244,7 +244,7 @@ func (h *adminHandler) checkPath(id fsm.GroupID, a api.SourceChange) error {
 	case fsm.ServerOf(source) == source:
 		return nil
 	case a.Op != fsm.OpForget:
-		return fmt.Errorf("%w: %s takes a server, and no path", api.ErrBadInput, a.Op)
+		return fmt.Errorf("%w: %s applies to a server, not to a path", api.ErrBadInput, a.Op)
 	case g.FindSource(source) == nil:
 		return fmt.Errorf("%w path %q of source %q: `highlander source list` shows the paths", fsm.ErrUnknown, a.Path, a.Source)
 	case g.Current == source:

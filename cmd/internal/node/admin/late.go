@@ -30,15 +30,15 @@ func (h *adminHandler) addLateRoutes(mux *http.ServeMux) {
 
 // checkLateLevel returns an error while the cluster is below the feature level of late batches.
 func (h *adminHandler) checkLateLevel() error {
-	const needs = "late samples wait for the upgrade: they need feature level 5"
+	const needs = "late samples need feature level 5"
 	if h.deps.State.FeatureLevel() >= fsm.Level5 {
 		return nil
 	}
 	if p, isHeld := h.deps.Reporter.HeldLevel(); isHeld {
 		return fmt.Errorf("%s. %s. %s", needs, p.Text, p.Action)
 	}
-	return fmt.Errorf("%s, which the cluster agrees on when all nodes are reachable, run a version after 1.3.0, and do "+
-		"not hold it with cluster.max_feature_level; `highlander cluster status` shows them", needs)
+	return fmt.Errorf("%s, which the cluster reaches when all nodes are reachable, run a version after 1.3.0, and do "+
+		"not limit it with cluster.max_feature_level; `highlander cluster status` shows the nodes", needs)
 }
 
 // settingsOf returns a destination of this node's configuration, or nil.
@@ -202,7 +202,7 @@ func (h *adminHandler) checkLate(ctx context.Context, a api.LateCheck) (api.Late
 			a.Destination, age, found.Refusal)
 	case found.ConfirmsAnyAge:
 		result.Verdict = api.LateUnconfirmed
-		result.Detail = fmt.Sprintf("%s confirms samples of any age, so only a query shows whether it has stored them",
+		result.Detail = fmt.Sprintf("%s acknowledges samples of any age, so only a query shows whether it has stored them",
 			a.Destination)
 	}
 	return result, nil

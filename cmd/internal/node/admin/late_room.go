@@ -45,12 +45,12 @@ func (h *adminHandler) lateRoomAt(d *fsm.Destination, id fsm.GroupID) lateRoom {
 func (r lateRoom) whyNone() string {
 	switch {
 	case r.logNeeded >= r.logLimit/lateLogShare:
-		return "backlogs fill half of the log, and the rest is for live samples"
+		return "backlogs fill half of the log, and the rest is reserved for live samples"
 	case r.backlogLimit > 0 && r.backlog >= r.backlogLimit/lateLogShare:
-		return fmt.Sprintf("the backlog of %s is at half of its max_backlog_bytes, and the rest is for live samples",
+		return fmt.Sprintf("the backlog of %s is at half of its max_backlog_bytes, and the rest is reserved for live samples",
 			r.destination)
 	case r.lateBacklog >= min(r.logLimit/lateBacklogShare, lateBacklogMax):
-		return fmt.Sprintf("earlier late samples still wait for %s", r.destination)
+		return fmt.Sprintf("earlier late samples are still waiting for delivery to %s", r.destination)
 	case r.isGroupApart: // late samples would wait for that lane and block those of all other groups
 		return fmt.Sprintf("%s is behind with the live samples of this group", r.destination)
 	}

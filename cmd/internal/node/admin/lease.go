@@ -14,7 +14,7 @@ func (h *adminHandler) changeLease(ctx context.Context, a api.LeaseChange) error
 		return api.ErrNoLeader
 	}
 	if h.deps.State.FeatureLevel() < fsm.Level7 {
-		return errors.New("leases need feature level 7, and so the upgrade of all nodes")
+		return errors.New("leases need feature level 7: upgrade all nodes")
 	}
 	switch a.Op {
 	case api.LeaseTake:

@@ -21,8 +21,8 @@ func (h *adminHandler) explainEarlyReplay() error {
 	if p, isHeld := h.deps.Reporter.HeldLevel(); isHeld && h.deps.State.FeatureLevel() < fsm.Level2 {
 		return fmt.Errorf("%s. %s. %s", needs, p.Text, p.Action)
 	}
-	return fmt.Errorf("%w: %s, which the cluster agrees on when all nodes are reachable, run 1.1.0 or later, and do not "+
-		"hold it with cluster.max_feature_level; `highlander cluster status` shows them", api.ErrUnavailable, needs)
+	return fmt.Errorf("%w: %s, which the cluster reaches when all nodes are reachable, run 1.1.0 or later, and do not "+
+		"limit it with cluster.max_feature_level; `highlander cluster status` shows the nodes", api.ErrUnavailable, needs)
 }
 
 func (h *adminHandler) changeReplay(ctx context.Context, a api.ReplayChange) (api.ReplayEffect, error) {
@@ -101,7 +101,7 @@ func (h *adminHandler) explainEmptyReplay(a api.ReplayChange) error {
 	}
 	why := "delivered samples stay in the log only with storage.retention"
 	if retention := time.Duration(h.deps.Config().Storage.Retention); retention > 0 {
-		why = fmt.Sprintf("delivered samples stay for %s (storage.retention), while the log is under half of its limit",
+		why = fmt.Sprintf("delivered samples stay for %s (storage.retention), while the log is below half of its size limit",
 			text.Duration(retention))
 	}
 	return fmt.Errorf("%w: the log has no %s besides the backlog of %s; %s", egress.ErrNothingToReplay, samples, a.Name, why)

@@ -25,10 +25,10 @@ func (h *adminHandler) recordVerifyRun(ctx context.Context, run proof.Run) error
 		return err
 	}
 	if run.Failure != "" {
-		h.deps.Logger.Warn("a run of verify has failed", "destination", run.Destination, "failure", run.Failure)
+		h.deps.Logger.Warn("verify run failed", "destination", run.Destination, "failure", run.Failure)
 		return nil
 	}
-	h.deps.Logger.Info("a run of verify has ended", "destination", run.Destination, "result", run.Result,
+	h.deps.Logger.Info("verify run finished", "destination", run.Destination, "result", run.Result,
 		"from", time.UnixMilli(run.Period.From).UTC(), "to", time.UnixMilli(run.Period.To).UTC())
 	return nil
 }

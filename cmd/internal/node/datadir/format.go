@@ -26,7 +26,7 @@ func CheckFormat(dir string) error {
 	}
 	for _, newer := range []error{cluster.ErrVersion, wal.ErrVersion, fsm.ErrVersion, fsm.ErrKind} {
 		if errors.Is(err, newer) {
-			return fmt.Errorf("data directory %s was written by a newer version of highlander, and stays unchanged: %w", dir, err)
+			return fmt.Errorf("data directory %s was written by a newer version of highlander, and was left unchanged: %w", dir, err)
 		}
 	}
 	return nil
@@ -37,8 +37,8 @@ func CheckConverted(dir string) error {
 	if !legacy.Found(dir) {
 		return nil
 	}
-	return fmt.Errorf("data directory %s was written by highlander 0.1.0, and stays unchanged: "+
-		"`highlander run` converts it, also while the other nodes are down", dir)
+	return fmt.Errorf("data directory %s was written by highlander 0.1.0, and was left unchanged: "+
+		"`highlander run` converts it, even while the other nodes are down", dir)
 }
 
 // checkLog reads what a start would apply: the newest snapshot, and the entries after it.

@@ -34,7 +34,7 @@ const (
 )
 
 // errScarce is the error for an entry that must wait until the disk has room.
-var errScarce = fmt.Errorf("%w: the disk is full, and the log's last room is reserved for delivery", api.ErrUnavailable)
+var errScarce = fmt.Errorf("%w: the disk is full, and the log's remaining space is reserved for delivery", api.ErrUnavailable)
 
 // mayUseReserve reports whether an entry may be written in the reserve.
 func mayUseReserve(l *raft.Log) bool {

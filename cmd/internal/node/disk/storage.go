@@ -130,7 +130,7 @@ func (s *Storage) State() State { return s.state.Load() }
 func (s *Storage) CheckStandbyRoom() error {
 	now := s.State()
 	if free, reserve := now.FreeBytes, s.standbyReserve(); free+min(now.RetainedBytes, free) < reserve {
-		return fmt.Errorf("%s are free on the disk, standbys need %s (storage.min_free_bytes and a quarter)", text.Size(free), text.Size(reserve))
+		return fmt.Errorf("%s are free on the disk, standbys need %s (1.25 times storage.min_free_bytes)", text.Size(free), text.Size(reserve))
 	}
 	return nil
 }
@@ -253,7 +253,7 @@ func limitOnDisk(c config.Storage, logBytes int64) (config.Bytes, error) {
 		return 0, err
 	}
 	if diskBytes == 0 {
-		return 0, fmt.Errorf("the file system of %s does not say how large it is: set storage.max_bytes to a size", c.Path)
+		return 0, fmt.Errorf("the file system of %s does not report its size: set storage.max_bytes to a size", c.Path)
 	}
 	return config.Bytes(deriveMaxBytes(c.ShareOfDisk(), diskBytes, freeBytes, logBytes)), nil
 }

@@ -194,7 +194,7 @@ func (l *Limiter) makeRoom(ctx context.Context, limit uint64) {
 
 func (l *Limiter) reportDrop(ctx context.Context, err error) {
 	if err != nil && ctx.Err() == nil {
-		l.deps.Logger.Error("cannot drop the oldest batches to make room in the log; the leader tries again", "err", err)
+		l.deps.Logger.Error("cannot drop the oldest batches to make room in the log; the leader will retry", "err", err)
 	}
 }
 

@@ -49,7 +49,7 @@ func (r *Retainer) Update(ctx context.Context) {
 		return
 	}
 	if err := r.Commit(ctx, &next); err != nil && ctx.Err() == nil {
-		r.Logger.Debug("cannot write the retention into the log; the leader tries again", "err", err)
+		r.Logger.Debug("cannot write the retention into the log; the leader will retry", "err", err)
 	}
 }
 

@@ -109,7 +109,7 @@ func TestFailedConversionChangesNothing(t *testing.T) {
 			flipByte(t, filepath.Join(dir, logDir, "*.wal"), 2, 500000)
 			return t.Context()
 		},
-		"oldest whole snapshot": func(dir string) context.Context {
+		"oldest intact snapshot": func(dir string) context.Context {
 			flipByte(t, filepath.Join(dir, snapshotsDir, "*"), 0, 100)
 			return t.Context()
 		},

@@ -32,7 +32,7 @@ type translator struct {
 // translate returns the new data of an entry, and applies it to the state.
 func (t *translator) translate(index uint64, old []byte) (entry []byte, err error) {
 	if len(old) < 2 || old[0] != 1 {
-		return nil, fmt.Errorf("it is no entry of version 1: %d bytes", len(old))
+		return nil, fmt.Errorf("not an entry of version 1: %d bytes", len(old))
 	}
 	kind, fields := fsm.Kind(old[1]), old[2:]
 	if kind == fsm.KindBatch {

@@ -83,7 +83,7 @@ func readSnapshot(path string) (meta raft.SnapshotMeta, state []byte, err error)
 	s := scanner{data: data[header : len(data)-trailer]}
 	text := s.take(uint64(binary.BigEndian.Uint32(data[len(snapshotMagic):])))
 	if string(data[:len(snapshotMagic)]) != snapshotMagic || json.Unmarshal(text, &meta) != nil {
-		return meta, nil, fmt.Errorf("%s is no snapshot of 0.1.0", path)
+		return meta, nil, fmt.Errorf("%s is not a snapshot of 0.1.0", path)
 	}
 	return meta, s.data, nil
 }

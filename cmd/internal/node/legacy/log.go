@@ -205,7 +205,7 @@ func (l *logCopy) checkState(old snapshotFile) error {
 func (l *logCopy) checkNothingLeftOut(start uint64) error {
 	for _, d := range l.state.Destinations() {
 		if d.Cursor < start && l.old.FirstIndex <= start && l.old.LastIndex > start && d.Backlog.Entries > 0 {
-			return fmt.Errorf("%w: destination %q is at index %d, and the oldest whole snapshot at %d",
+			return fmt.Errorf("%w: destination %q is at index %d, and the oldest intact snapshot at %d",
 				cluster.ErrDamaged, d.Name, d.Cursor, start)
 		}
 	}

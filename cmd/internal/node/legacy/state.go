@@ -65,7 +65,7 @@ func convertList(s *scanner, item func(*scanner, *encoder)) (list encoder) {
 func convertState(old []byte) ([]byte, *requests, error) {
 	end := len(old) - crc32.Size
 	if end < len(stateMagic) || string(old[:len(stateMagic)]) != stateMagic {
-		return nil, nil, errors.New("it is no state of version 1")
+		return nil, nil, errors.New("not a state of version 1")
 	}
 	s, e, seen := &scanner{data: old[len(stateMagic):end]}, encoder(stateMagic), newRequests()
 	e.uints(s.uint())           // applied index

@@ -36,15 +36,15 @@ func TestGapsInProblemsAndHeadline(t *testing.T) {
 		gap             fsm.GapRecord
 		kinds, headline string
 	}{
-		"highlander was away":  {listedGap(time.Hour, fsm.CauseAway), "[group_gap]", oneGap},
-		"a day later":          {listedGap(25*time.Hour, fsm.CauseAway), "[]", "no gaps since Monday 11:00 UTC"},
-		"acknowledged":         {listedGap(time.Hour, fsm.CauseAway, acknowledged), "[]", "no gaps since 11:00 UTC"},
-		"closed":               {listedGap(time.Hour, fsm.CauseAway, closed), "[]", "no gaps since Feb 1"},
-		"provisional":          {listedGap(0, fsm.CauseAway, provisional), "[]", "a possible gap is being checked"},
-		"dropped":              {listedGap(time.Hour, "full", atLTS), "[destination_gap]", oneGap},
-		"skipped":              {listedGap(time.Hour, "skipped", atLTS), "[]", oneGap},
-		"the sources are back": {listedGap(time.Hour, fsm.CauseSilent), "[]", oneGap},
-		"silent for hours":     {listedGap(5*time.Hour, fsm.CauseSilent, lasting), "[group_without_standby]", "but 1 group is silent"},
+		"highlander was unavailable": {listedGap(time.Hour, fsm.CauseAway), "[group_gap]", oneGap},
+		"a day later":                {listedGap(25*time.Hour, fsm.CauseAway), "[]", "no gaps since Monday 11:00 UTC"},
+		"acknowledged":               {listedGap(time.Hour, fsm.CauseAway, acknowledged), "[]", "no gaps since 11:00 UTC"},
+		"closed":                     {listedGap(time.Hour, fsm.CauseAway, closed), "[]", "no gaps since Feb 1"},
+		"provisional":                {listedGap(0, fsm.CauseAway, provisional), "[]", "a possible gap is being checked"},
+		"dropped":                    {listedGap(time.Hour, "full", atLTS), "[destination_gap]", oneGap},
+		"skipped":                    {listedGap(time.Hour, "skipped", atLTS), "[]", oneGap},
+		"the sources are back":       {listedGap(time.Hour, fsm.CauseSilent), "[]", oneGap},
+		"silent for hours":           {listedGap(5*time.Hour, fsm.CauseSilent, lasting), "[group_without_standby]", "but 1 group is silent"},
 		"silent for over a day": {
 			listedGap(25*time.Hour, fsm.CauseSilent, lasting), "[]", "but 1 group is silent",
 		},

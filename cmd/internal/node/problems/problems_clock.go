@@ -43,7 +43,7 @@ func describeClock(node, reference string, ahead time.Duration) api.Problem {
 func reportNodesAgainstLeader(l *Observation, report func(api.Problem)) {
 	for name, r := range l.Reports {
 		if ahead := r.Time.Sub(l.Now); name != l.Self && !r.Time.IsZero() && ahead.Abs() > clockErrorMax {
-			report(describeClock(name, "that of "+l.Self, ahead))
+			report(describeClock(name, "the clock of "+l.Self, ahead))
 		}
 	}
 }
@@ -51,9 +51,9 @@ func reportNodesAgainstLeader(l *Observation, report func(api.Problem)) {
 // reportNodesAgainstSources is used when all sources contradict the leader's clock. It compares every node's clock with
 // the time of the sources.
 func reportNodesAgainstSources(l *Observation, report func(api.Problem)) {
-	const sources = "those of the sources"
+	const sources = "the sources' clocks"
 	p := describeClock(l.Self, sources, l.NodeClockAhead)
-	p.Detail = "No source agrees with this node, so highlander goes by the time of the sources."
+	p.Detail = "No source agrees with this node, so highlander uses the sources' time."
 	report(p)
 	for name, r := range l.Reports {
 		if ahead := r.Time.Sub(l.sourcesNow()); name != l.Self && !r.Time.IsZero() && ahead.Abs() > sourceClockErrorMax {
@@ -103,7 +103,7 @@ func reportDisorderedTargets(l *Observation, report func(api.Problem)) {
 				jobsText(f.DisorderedJobs), GroupText(f.Group)),
 			Detail: fmt.Sprintf("%s. The current source's samples are all stored.", text.Count(f.DisorderedTargets, "target")),
 			Action: fmt.Sprintf("Synchronize the clocks of the group's servers with an NTP service such as chrony, or raise "+
-				"standby.clock_skew_guard (%s) above their difference. If each server scrapes something else under the same "+
+				"standby.clock_skew_guard (%s) above their difference. If the servers scrape different targets under the same "+
 				"name, such as localhost, give those targets different instance labels.", l.Config.Standby.ClockSkewGuard),
 		})
 	}

@@ -31,8 +31,8 @@ func TestWrongClockOfTheLeaderNamesNoSource(t *testing.T) {
 		}
 		slices.Sort(got)
 		expect.Equal(t, "problems", strings.Join(got, "\n"),
-			"clock_differs n1: The clock of n1 is "+test.want+" those of the sources by 3h\n"+
-				"clock_differs n3: The clock of n3 is "+test.want+" those of the sources by 3h")
+			"clock_differs n1: The clock of n1 is "+test.want+" the sources' clocks by 3h\n"+
+				"clock_differs n3: The clock of n3 is "+test.want+" the sources' clocks by 3h")
 	}
 }
 

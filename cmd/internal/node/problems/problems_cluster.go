@@ -46,9 +46,9 @@ func (c *MemberCount) FailuresTolerated() int { return c.reachable - (c.voters/2
 func findClusterSplit(l *Observation, report func(api.Problem)) {
 	if len(l.Split) > 0 {
 		report(api.Problem{
-			Effect: api.DataAtRisk, Detail: "Each cluster may let another source through. Then the storage gets samples twice, or refuses them.",
+			Effect: api.DataAtRisk, Detail: "Each cluster may forward a different source, so the storage gets samples twice or refuses them.",
 			Text: fmt.Sprintf("There is more than one cluster: %s %s not in the same cluster as %s", text.List(l.Split), text.VerbForm(len(l.Split), "is", "are"), l.Self),
-			Action: "Send all writes to the cluster that is to stay. Wait until `highlander status` on the other nodes shows no backlog. " +
+			Action: "Send all writes to the cluster that you want to keep. Wait until `highlander status` on the other nodes shows no backlog. " +
 				"Then stop the nodes of the other cluster, and start them with cluster.join on empty data directories.",
 		})
 	}
@@ -78,7 +78,7 @@ func findNodeDown(l *Observation, report func(api.Problem)) {
 		report(api.Problem{
 			Subject: name, Detail: spare,
 			Text:   fmt.Sprintf("%s is down, %s", name, text.NodesLeft(len(answers)-len(down), len(answers))),
-			Action: fmt.Sprintf("Start %s. If it is running, check `highlander status` on it. If its disk is lost, start it with an empty one. If it is gone for good: `highlander cluster remove %s`", name, text.ShellWord(name)),
+			Action: fmt.Sprintf("Start %s. If it is running, check `highlander status` on it. If its disk is lost, start it with an empty one. If it is permanently gone: `highlander cluster remove %s`", name, text.ShellWord(name)),
 		})
 	}
 	if listed, members := len(l.Config.Cluster.Join), len(answers); members > 0 && listed > members && len(l.Split) == 0 {
@@ -86,7 +86,7 @@ func findNodeDown(l *Observation, report func(api.Problem)) {
 			Subject: "the rest of the cluster", Detail: spare,
 			Text: fmt.Sprintf("cluster.join names %d nodes, but %s to the cluster: %s",
 				listed, text.VerbForm(members, "only 1 belongs", fmt.Sprintf("only %d belong", members)), text.List(slices.Sorted(maps.Keys(answers)))),
-			Action: "Start the others on empty disks: they join automatically. If they are gone for good, remove them from cluster.join on every node, and reload.",
+			Action: "Start the others on empty disks: they join automatically. If they are permanently gone, remove them from cluster.join on every node, and reload.",
 		}
 		if failures, absent := splitContacts(l.Contacts); len(failures) > 0 {
 			p.Text += "; " + strings.Join(failures, "; ")

@@ -46,10 +46,10 @@ var failureAdvice = []struct {
 	words  []string
 	action string
 }{
-	{[]string{"certificate", "TLS", "tls:"}, "Check cluster.tls on both sides with `highlander doctor`: the CA file of each node must have " +
+	{[]string{"certificate", "TLS", "tls:"}, "Check cluster.tls on both sides with `highlander doctor`: the CA file of each node must contain " +
 		"the CA of every other node's certificate. " + bundleAdvice},
 	{[]string{"another data directory"}, "A node with an empty disk can join only while the others have a majority. " +
-		"If its old data directory still exists, restart it with that. Otherwise see \"No majority\" in the runbook."},
+		"If its old data directory still exists, restart it with that directory. Otherwise see \"No majority\" in the runbook."},
 	{[]string{"lookup "}, "Fix the name in DNS, or the address in cluster.join."},
 	{[]string{"is not responding"}, "Check whether the process there is suspended or overloaded, and whether a proxy is in between."},
 }
@@ -64,7 +64,7 @@ func adviseOnFailures(failures, absent []string) string {
 		}
 	}
 	if len(actions) == 0 {
-		actions = append(actions, "Fix what the error names; the log of the other node says more.")
+		actions = append(actions, "Fix the cause in the error. The other node's log has details.")
 	}
 	if len(absent) > 0 {
 		actions = append(actions, fmt.Sprintf("Also start %s.", text.List(absent)))

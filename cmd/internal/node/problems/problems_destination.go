@@ -44,7 +44,7 @@ var findDestinationDown = findFailingDestinations(egress.Retrying, "%s is unreac
 
 // findDestinationBlocked finds destinations that refuse all writes until an operator changes something.
 var findDestinationBlocked = findFailingDestinations(egress.Blocked, "%s refuses all writes: %s",
-	"Fix the cause in the response: url and credentials are under remote_write, quotas and limits in the storage. Delivery resumes automatically.")
+	"Fix the cause that the response shows: check url and credentials under remote_write, and the storage's quotas and limits. Delivery resumes automatically.")
 
 // backlogText describes the size of a destination's backlog, and when the log will be full.
 func (l *Observation) backlogText(name string) string {
@@ -74,7 +74,7 @@ func (l *Observation) backlogText(name string) string {
 		sentence += fmt.Sprintf(" At the last measured speed, sending them takes about %s.", text.Seconds(max(1, float64(d.Backlog.Samples)/float64(speed))))
 	}
 	if delivery.RequestsCut > 0 {
-		sentence += " The link: " + delivery.LinkText() + "."
+		sentence += " Link: " + delivery.LinkText() + "."
 	}
 	return sentence
 }
@@ -110,7 +110,7 @@ func findDestinationBehind(l *Observation, report func(api.Problem)) {
 			Effect: api.WritesRejected, Subject: over.Destination, Detail: l.backlogText(over.Destination),
 			Text: "Writes are rejected: " + over.String(),
 			Action: "Fix the destination, or raise its max_backlog_bytes and reload. " +
-				"If it may lose samples, give it `when_full: drop_oldest` instead.",
+				"If losing its samples is acceptable, set `when_full: drop_oldest` for it instead.",
 		})
 	}
 	for _, d := range l.Destinations {
@@ -142,7 +142,7 @@ func findDestinationUnconfigured(l *Observation, report func(api.Problem)) {
 		case !known:
 			report(api.Problem{
 				Effect: api.DataLost, Subject: d.Name, Text: fmt.Sprintf("%s receives no samples: %s", d.Name, d.Error),
-				Action: "Remove it or another one from remote_write, and reload. `highlander destination forget` frees a place.",
+				Action: "Remove it or another destination from remote_write, and reload. `highlander destination forget` frees a slot.",
 			})
 		case !d.Configured:
 			_, isReplaced := Replacement(&registered, slices.Collect(maps.Values(l.Registered)), l.Members, l.Reports)
@@ -158,21 +158,21 @@ func (l *Observation) describeUnconfigured(d fsm.Destination) api.Problem {
 	forget := fmt.Sprintf("`highlander destination forget %s`", text.Arguments(d.Name))
 	p := api.Problem{
 		Subject: d.Name, Detail: l.backlogText(d.Name),
-		Text:   fmt.Sprintf("%s receives no samples: no node's configuration names it", d.Name),
+		Text:   fmt.Sprintf("%s receives no samples: it is not in any node's configuration", d.Name),
 		Action: "Put it back into the configuration of every node under this name, and reload. If you no longer need it: " + forget,
 	}
 	if d.Backlog.Entries == 0 && d.DeadLetter == 0 {
-		p.Detail = fmt.Sprintf("It has all samples, and is forgotten after %s.", text.Duration(UnconfiguredMax))
+		p.Detail = fmt.Sprintf("It has no backlog, and will be forgotten after %s.", text.Duration(UnconfiguredMax))
 	}
 	hasSameURL := func(other egress.Status) bool { return other.Configured && l.Registered[other.Name].URL == d.URL }
 	if nodes := ConfiguredOn(d.Name, l.Reports); len(nodes) > 0 {
-		p.Text = fmt.Sprintf("%s receives no samples: the configuration of %s, the leader, does not name it; that of %s does", d.Name, l.Self, text.List(nodes))
+		p.Text = fmt.Sprintf("%s receives no samples: it is configured on %s, but not on the leader, %s", d.Name, text.List(nodes), l.Self)
 		p.Detail = l.backlogText(d.Name)
 	} else if i := slices.IndexFunc(l.Destinations, hasSameURL); i >= 0 {
 		// Do not advise adding the old name back: with both names in the file, the storage would get each sample twice.
 		renamed := l.Registered[l.Destinations[i].Name]
 		p.Text += fmt.Sprintf("; was it renamed to %s, which has the same URL?", renamed.Name)
-		p.Action = fmt.Sprintf("If so, %s gets all samples of this backlog too, and you can drop it: %s", renamed.Name, forget)
+		p.Action = fmt.Sprintf("If so, %s gets all samples of this backlog too, so you can drop the backlog: %s", renamed.Name, forget)
 		if n := api.MissedAfterRename(d.Backlog.Samples, renamed.Accepted, renamed.Replayed); n > 0 {
 			missing := text.Count(n, "sample")
 			p.Action = fmt.Sprintf("If so, %s does not get %s from before that change. To deliver them, change the name back to %s "+
@@ -223,13 +223,13 @@ func findTenantRefused(l *Observation, report func(api.Problem)) {
 			}
 			if refused.Group != "" {
 				p.Subject = path.Join(p.Subject, refused.Group)
-				p.Detail = "Its samples wait, and the log keeps all that follows them. Other groups are still delivered."
+				p.Detail = "Its samples wait in the log, which also keeps everything after them. Other groups are still delivered."
 				p.Action = "Check the storage's log for the series that fail. Fix the storage, or drop them in the destination's " +
 					"write_relabel_configs."
 			}
 			if len(d.Tenants) >= fsm.TenantsMax && l.FeatureLevel < fsm.Level4 {
 				p.Detail = fmt.Sprintf("Its samples wait in the log. Below feature level %d only %d tenants and "+
-					"groups can wait alone; any further one that fails delays all others.", fsm.Level4, fsm.TenantsMax)
+					"groups can wait separately; if one more fails, it delays all others.", fsm.Level4, fsm.TenantsMax)
 			}
 			report(p)
 		}

@@ -119,26 +119,26 @@ var dropProblems = []dropProblem{
 		action: "Correct the write_relabel_configs of this destination, and reload.",
 	}, {
 		reason: egress.DroppedRefused, text: "Samples that %s refused were dropped: they could not be kept as dead letters",
-		action: refusedAdvice + " If that list is empty, the storage has not named the series; the storage's own log may.",
+		action: refusedAdvice + " If that list is empty, the storage's response did not name the series: check its log.",
 	}, {
 		reason: fsm.DroppedTrimmed, text: "Dead letters of %s were dropped to make room for newer ones",
 		action: refusedAdvice + " To keep more of them, raise storage.dead_letter_max_bytes and restart.",
 	}, {
 		reason: fsm.DroppedReplayNoRoom, text: "A replay to %s was aborted to make room in the log",
-		action: "Increase the storage's throughput, or raise storage.max_bytes. Then replay what the log still has.",
+		action: "Increase the storage's throughput, or raise storage.max_bytes. Then replay the samples that are still in the log.",
 	}, {
 		reason: egress.DroppedCustomBuckets,
-		text:   "Histograms with custom buckets for %s were dropped: it gets remote write 1.0, which needs classic histograms",
+		text:   "Histograms with custom buckets for %s were dropped: it uses remote write 1.0, which needs classic histograms",
 		action: "Set protobuf_message: " + config.MessageV2 + " if the storage supports it. If it does not: " + classicAdvice,
 	}, {
-		reason: "duplicate", text: "%s has refused samples as duplicates: it has other values for their series and timestamps",
+		reason: "duplicate", text: "%s has refused samples as duplicates: it has different values for the same series and timestamps",
 		action: "The storage's log names the series. Usually two groups or two targets send the same labels, or " +
 			"write_relabel_configs remove the label that tells them apart.",
 	}, {
 		reason: egress.DroppedUnconfirmed,
-		text:   "%s has refused a part of some requests without saying how much: most of these samples may be stored",
-		action: "The storage's log or its count of discarded samples says what is missing. " +
-			"After a change of leader or a lost response, these are usually repeats, and nothing is.",
+		text:   "%s has refused part of some requests without saying how much: most of these samples may be stored",
+		action: "The storage's log or its count of discarded samples shows what is missing. " +
+			"After a change of leader or a lost response, these samples were usually sent twice, and nothing is missing.",
 	}, {
 		reason: egress.DroppedOutOfOrder, after: outOfOrderAfter, text: "%s keeps refusing samples as out of order",
 		action: outOfOrderAdvice,
@@ -164,7 +164,7 @@ func (l *Observation) describeWorstDrop(destination string) (api.Problem, bool) 
 		if p, found := l.describeDrops(destination, drop.reason); found && l.Now.Sub(p.Since) >= drop.after {
 			p.Effect, p.Text, p.Action = drop.effect, fmt.Sprintf(drop.text, destination), drop.action
 			if drop.reason == egress.DroppedCustomBuckets && l.isSetToV2(destination) {
-				p.Action = "The destination is set to remote write 2.0. If that is new, the drops have ended. Otherwise the storage " +
+				p.Action = "The destination is set to remote write 2.0. If you have just set that, the drops have stopped. Otherwise the storage " +
 					"accepts only 1.0. " + classicAdvice
 			}
 			return p, true
@@ -185,7 +185,7 @@ func (l *Observation) describeLargeLoss(destination string, loss egress.GroupLos
 	age := max(l.Now.Sub(loss.Time), time.Second)
 	return api.Problem{
 		Subject: destination,
-		Text: fmt.Sprintf("%s has refused %d of a minute's %d samples of group %s as out of order",
+		Text: fmt.Sprintf("%s has refused %d of %d samples of group %s as out of order within a minute",
 			destination, loss.Lost, loss.Samples, path.Join(loss.Group.Tenant, loss.Group.Name)),
 		Detail: fmt.Sprintf("That was %s ago.", text.Duration(age)) + l.quoteStorage(destination, egress.DroppedOutOfOrder),
 		Action: outOfOrderAdvice,
@@ -201,7 +201,7 @@ func (l *Observation) unexplainedDrops(destination string) (list []dropProblem) 
 		if id.destination == destination && !isExplained && !isIntended(id.reason) {
 			list = append(list, dropProblem{
 				reason: id.reason, text: "Samples for %s were dropped with the reason " + id.reason,
-				action: "The logs of the leader and of the storage say more.",
+				action: "Check the logs of the leader and the storage for details.",
 			})
 		}
 	}

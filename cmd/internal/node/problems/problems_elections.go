@@ -21,9 +21,9 @@ func findElectionsFrequent(l *Observation, report func(api.Problem)) {
 	}
 	report(api.Problem{
 		Subject: "cluster",
-		Text:    "The cluster elects a leader again and again, and writes wait each time",
+		Text:    "Leader elections are frequent, and each one delays writes",
 		Detail:  fmt.Sprintf("%d elections in the last %s", l.Elections, text.Seconds(ElectionsWindow.Seconds())),
-		Action: fmt.Sprintf("Look for a lack of CPU, and for a bad network between the nodes. On busy machines, raise "+
+		Action: fmt.Sprintf("Check the nodes for CPU shortage and network problems. On busy machines, raise "+
 			"cluster.election_timeout (now %s) to four times their longest pause, and restart one node at a time.", l.Config.Cluster.ElectionTimeout),
 	})
 }

@@ -28,12 +28,12 @@ func reportLackingSources(l *Observation, report func(api.Problem)) (explained m
 			}
 			effect := fmt.Sprintf("If %s fails, nobody scrapes them.", lack.Other)
 			if lack.IsCurrent {
-				effect = fmt.Sprintf("The samples of %s fill the holes, but recording rules and alerts are those of %s "+
+				effect = fmt.Sprintf("The samples of %s fill the holes, but recording rules and alerts come from %s "+
 					"while it is current.", lack.Other, lack.Source)
 			}
 			report(l.explainByLabel(api.Problem{
 				Subject: SubjectOf(f.Group, lack.Source),
-				Text: fmt.Sprintf("Source %s of %s lacks targets%s that %s scrapes",
+				Text: fmt.Sprintf("Source %s of %s is missing targets%s that %s scrapes",
 					lack.Source, GroupText(f.Group), jobsText(lack.Jobs), lack.Other),
 				Detail: text.Count(lack.Targets, "target"),
 				Action: fmt.Sprintf("Look at the Targets page of Prometheus %s. %s", lack.Source, effect),
@@ -75,9 +75,9 @@ func findGroupLacksUp(l *Observation, report func(api.Problem)) {
 				Subject: SubjectOf(f.Group, ""),
 				Text: fmt.Sprintf("The sources of %s do not send the metric up: missed scrapes are not filled, and a source "+
 					"that loses targets is not replaced", GroupText(f.Group)),
-				Action: "Keep up and scrape_* in the write_relabel_configs of the sources; if they cost money, drop them in those of " +
-					"highlander. If a target's own label cluster has made this group, name the group in the URL. To do without: " +
-					"fill: false in sources.overrides." + queueWarning,
+				Action: "Keep the metrics up and scrape_* in the sources' write_relabel_configs; to avoid paying for them, drop them in " +
+					"highlander instead. If a target's own cluster label created this group, set the group in the URL. " +
+					"If you do not need fills, set fill: false in sources.overrides." + queueWarning,
 			})
 		}
 	}

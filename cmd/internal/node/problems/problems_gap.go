@@ -14,8 +14,8 @@ import (
 // subjectWithGaps is the subject of the single problem that covers the gaps of many groups.
 const subjectWithGaps = "groups with gaps"
 
-const gapAdvice = "Bring that period back from the Prometheus servers with `%s`. `highlander gap list` shows all gaps. " +
-	"Otherwise this problem ends after a day, or with: `highlander gap acknowledge%s`"
+const gapAdvice = "Restore that period from the Prometheus servers with `%s`. `highlander gap list` shows all gaps. " +
+	"Otherwise this problem clears after a day, or with: `highlander gap acknowledge%s`"
 
 // problemGaps returns the gaps that are a problem, keyed by subjectOf. A gap is omitted if its subject is empty.
 func (l *Observation) problemGaps(subjectOf func(*api.Gap) string) map[string][]api.Gap {
@@ -45,7 +45,7 @@ func (l *Observation) describeGaps(subject, who string, gaps []api.Gap, flags st
 		p.Action = sentence + " " + p.Action
 	}
 	if sentence := last.RefillText(); sentence != "" && !last.IsGivenUp() {
-		p.Action = "The cluster refills it automatically. " + sentence + " Or do not wait: " + p.Action
+		p.Action = "The cluster refills it automatically. " + sentence + " If you do not want to wait: " + p.Action
 	}
 	return p
 }
@@ -141,11 +141,11 @@ func describeSilence(group *api.GroupStatus, gap *api.Gap) api.Problem {
 	p := api.Problem{
 		Subject: SubjectOf(group.ID(), ""), Since: gap.From,
 		Text:   text.Capitalize(GroupText(group.ID())) + " has stopped sending",
-		Action: "Start its senders, or fix their connection to highlander. If the group is gone for good: `highlander gap acknowledge`",
+		Action: "Start its senders, or fix their connection to highlander. If the group is permanently gone: `highlander gap acknowledge`",
 	}
 	if len(names) > 0 {
 		p.Text += ": " + silentText(names)
-		p.Action = fmt.Sprintf("Start Prometheus %s, or fix its connection to highlander. If the group is gone for good: %s",
+		p.Action = fmt.Sprintf("Start Prometheus %s, or fix its connection to highlander. If the group is permanently gone: %s",
 			text.Names(names), forgetCommands(group))
 	}
 	return p

@@ -84,7 +84,7 @@ func TestKindsOfProblems(t *testing.T) {
 			l.Members[1].Info.ConfigHash = "y"
 			l.Reports["n2"].Hashes["sources.max_lag"] = "2"
 		}},
-		{"a clock is ahead", "clock_differs", api.Warning, "The clock of n2 is ahead of that of n1 by 90s", "timedatectl", func(l *Observation) {
+		{"a clock is ahead", "clock_differs", api.Warning, "The clock of n2 is ahead of the clock of n1 by 90s", "timedatectl", func(l *Observation) {
 			l.Reports["n2"] = NodeReport{Hashes: l.Reports["n2"].Hashes, Time: l.Now.Add(90 * time.Second)}
 		}},
 		{"a source's clock is ahead", "clock_differs", api.Warning, "The clock of source b of group prod is ahead by 5m", "timedatectl", func(l *Observation) {
@@ -123,7 +123,7 @@ func TestKindsOfProblems(t *testing.T) {
 		{"no destination", "destination_unconfigured", api.Critical, "Writes are rejected: there is no destination", "remote_write", func(l *Observation) {
 			l.Destinations, l.Registered = nil, nil
 		}},
-		{"in no file any more", "destination_unconfigured", api.Warning, "lts receives no samples: no node's configuration names it", "highlander destination forget lts", func(l *Observation) {
+		{"in no file any more", "destination_unconfigured", api.Warning, "lts receives no samples: it is not in any node's configuration", "highlander destination forget lts", func(l *Observation) {
 			l.unconfigure()
 		}},
 		{"renamed", "destination_unconfigured", api.Warning, "renamed to its, which has the same URL?", "its gets all", func(l *Observation) {
@@ -132,11 +132,11 @@ func TestKindsOfProblems(t *testing.T) {
 		{"renamed with a backlog", "destination_unconfigured", api.Warning, "renamed", "its does not get 5 samples", func(l *Observation) {
 			l.rename(12, 7)
 		}},
-		{"not in the leader's file", "destination_unconfigured", api.Warning, "the leader, does not name it; that of n2 and n3 does", "reload", func(l *Observation) {
+		{"not in the leader's file", "destination_unconfigured", api.Warning, "it is configured on n2 and n3, but not on the leader", "reload", func(l *Observation) {
 			l.Destinations[0].Configured = false
 			clear(l.Reports["n1"].Hashes)
 		}},
-		{"a window that the storage lacks", "window_differs", api.Warning, "and lts disagree about out_of_order_time_window: refused", "Give the storage that window", func(l *Observation) {
+		{"a window that the storage lacks", "window_differs", api.Warning, "and lts disagree about out_of_order_time_window: refused", "Set that window in the storage", func(l *Observation) {
 			l.Destinations[0].WindowRefusal = "refused"
 		}},
 		{"too many series to regroup", "regrouping_limited", api.Warning, "has memory for only 320,000 series", "GOMEMLIMIT", func(l *Observation) {
@@ -230,14 +230,14 @@ func TestKindsOfProblems(t *testing.T) {
 			l.Groups[0].Sources[0].Paths = []api.PathStatus{{Name: "n1", LastRequestAt: l.Now}, {Name: "n7", LastRequestAt: after(3500)}}
 			l.ReachableSince = map[string]time.Time{"n1": began, "n2": began, "n3": began}
 		}},
-		{"many elections", "elections_frequent", api.Warning, "The cluster elects a leader again and again", "cluster.election_timeout (now 700ms)", func(l *Observation) {
+		{"many elections", "elections_frequent", api.Warning, "Leader elections are frequent", "cluster.election_timeout (now 700ms)", func(l *Observation) {
 			l.Elections = 6
 		}},
 		{"a silent path whose node is just back", "", "", "", "", func(l *Observation) {
 			l.Groups[0].Sources[0].Paths = []api.PathStatus{{Name: "n2", LastRequestAt: began}, {Name: "any", LastRequestAt: began}}
 			l.ReachableSince = map[string]time.Time{"n1": began, "n2": after(3590), "n3": began}
 		}},
-		{"paths below level 7", "sender_option_ignored", api.Warning, "highlander_path is not in force", "feature level 7", func(l *Observation) {
+		{"paths below level 7", "sender_option_ignored", api.Warning, "highlander_path has no effect", "feature level 7", func(l *Observation) {
 			l.Ignored = []ingest.Ignored{{Name: "highlander_path", IsParameter: true, Reason: ingest.IgnoredBelowLevel}}
 		}},
 		{"old samples", "source_behind", api.Warning, "Source a of group prod is behind: its newest samples are 20m old", "max_shards", func(l *Observation) {
@@ -246,12 +246,12 @@ func TestKindsOfProblems(t *testing.T) {
 		{"lost targets", "source_partial", api.Warning, "Source a of group prod sends less than 90%", "highlander source promote prod b", func(l *Observation) {
 			l.Partials = []ingest.PartialSource{{Group: fsm.GroupID{Name: "prod"}, Current: "a", Standby: "b"}}
 		}},
-		{"a source lacks targets", "source_partial", api.Warning, "Source a of group prod lacks targets of job node that b scrapes", "Targets page", func(l *Observation) {
+		{"a source lacks targets", "source_partial", api.Warning, "Source a of group prod is missing targets of job node that b scrapes", "Targets page", func(l *Observation) {
 			l.Partials = []ingest.PartialSource{{Group: fsm.GroupID{Name: "prod"}, Current: "a", Standby: "b"}}
 			lacks := []ingest.LackingSource{{Source: "a", Other: "b", IsCurrent: true, Targets: 5, Jobs: []string{"node"}}}
 			l.Fills = []ingest.FillStatus{{Group: fsm.GroupID{Name: "prod"}, Lacks: lacks}}
 		}},
-		{"an entry has a drop rule", "paths_differ", api.Warning, "Source a of group prod sends other samples via n1", "entry for n1", func(l *Observation) {
+		{"an entry has a drop rule", "paths_differ", api.Warning, "Source a of group prod sends different samples via n1", "entry for n1", func(l *Observation) {
 			l.PathDifferences = []ingest.PathDifference{{
 				Group: fsm.GroupID{Name: "prod"}, Source: "a", Odd: []string{"n1"}, Samples: map[string]int{"n1": 60, "n2": 90, "n3": 90},
 			}}
@@ -262,22 +262,22 @@ func TestKindsOfProblems(t *testing.T) {
 				Samples: map[string]int{"n1": 90, "n2": 180, "n3": 180},
 			}}
 		}},
-		{"shards in one group", "sources_differ", api.Warning, "The sources of group prod scrape different targets", "each shard", func(l *Observation) {
+		{"shards in one group", "sources_differ", api.Warning, "The sources of group prod scrape different targets", "If they are shards or sites, give each its own group", func(l *Observation) {
 			lacks := []ingest.LackingSource{{Source: "a", Other: "b", IsCurrent: true, Targets: 5}, {Source: "b", Other: "a", Targets: 4}}
 			l.Fills = []ingest.FillStatus{{Group: fsm.GroupID{Name: "prod"}, Lacks: lacks, Differ: true}}
 		}},
-		{"a replica label stays", "sources_differ", api.Warning, "The sources of group prod hardly share a series", "sources.labels", func(l *Observation) {
+		{"a replica label stays", "sources_differ", api.Warning, "The sources of group prod have almost no series in common", "sources.labels", func(l *Observation) {
 			l.Fills = []ingest.FillStatus{{Group: fsm.GroupID{Name: "prod"}, Differ: true, SharesFewSeries: true}}
 		}},
-		{"single servers in one group", "sources_differ", api.Warning, "The sources of group prod are no replicas of each other, so all that b sends is stored too", "a group of its own", func(l *Observation) {
+		{"single servers in one group", "sources_differ", api.Warning, "The sources of group prod are not replicas of each other, so all samples of b are stored too", "its own group", func(l *Observation) {
 			l.Fills = []ingest.FillStatus{{Group: fsm.GroupID{Name: "prod"}, Differ: true, Strangers: []string{"b"}}}
 		}},
-		{"two clusters in one group", "source_partial", api.Warning, "Source a of group monitoring/k8s lacks targets that b scrapes. Its servers differ in the label cluster (east, west)", "{group: [cluster, prometheus], replica: prometheus_replica}", func(l *Observation) {
+		{"two clusters in one group", "source_partial", api.Warning, "Source a of group monitoring/k8s is missing targets that b scrapes. Its servers differ in the label cluster (east, west)", "{group: [cluster, prometheus], replica: prometheus_replica}", func(l *Observation) {
 			id := fsm.GroupID{Name: "monitoring/k8s"}
 			l.Fills = []ingest.FillStatus{{Group: id, Lacks: []ingest.LackingSource{{Source: "a", Other: "b", IsCurrent: true, Targets: 5}}}}
 			l.DifferingLabels = map[fsm.GroupID]ingest.DifferingLabel{id: {Name: "cluster", Values: []string{"east", "west"}}}
 		}},
-		{"an allow-list leaves out up", "group_lacks_up", api.Warning, "The sources of group prod do not send the metric up", "Keep up and scrape_*", func(l *Observation) {
+		{"an allow-list leaves out up", "group_lacks_up", api.Warning, "The sources of group prod do not send the metric up", "Keep the metrics up and scrape_*", func(l *Observation) {
 			l.Fills = []ingest.FillStatus{{Group: fsm.GroupID{Name: "prod"}, LacksUp: true}}
 		}},
 		{"a parameter for the storage", "sender_option_ignored", api.Warning, "The URL parameter extra_label of a sender is ignored", "external_labels", func(l *Observation) {

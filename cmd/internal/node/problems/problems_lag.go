@@ -99,10 +99,10 @@ func findSourceBehind(l *Observation, report func(api.Problem)) {
 // because that change discards the unsent samples.
 func (l *Observation) lagAdvice(source string, isStandby, isLasting bool) string {
 	action := fmt.Sprintf("Wait: it may be catching up. Do not restart Prometheus %s or change its remote_write now, "+
-		"because it would skip what it has not sent.", text.Name(source))
+		"because it would skip its unsent samples.", text.Name(source))
 	if isLasting {
-		action = fmt.Sprintf("It has not gained for %s. If prometheus_remote_storage_shards of Prometheus %s is at its maximum, "+
-			"raise max_shards in its queue_config. That restarts its queue, which skips what it has not sent: "+
+		action = fmt.Sprintf("It has made no progress in catching up for %s. If prometheus_remote_storage_shards of Prometheus %s "+
+			"is at its maximum, raise max_shards in its queue_config. That restarts its queue, which skips unsent samples: "+
 			"run `highlander refill` afterwards.", text.Duration(trendPeriod), text.Name(source))
 	}
 	if isStandby {

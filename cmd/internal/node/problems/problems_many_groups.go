@@ -37,9 +37,9 @@ func reportTogether(found []api.Problem, subject string, report func(api.Problem
 		return
 	}
 	all := api.Problem{
-		Subject: subject, Text: fmt.Sprintf("%s have no standby: only one source of each sends", text.Count(len(found), "group")),
+		Subject: subject, Text: fmt.Sprintf("%s have no standby: each has only one source that is sending", text.Count(len(found), "group")),
 		Action: "Look for a common cause, such as the network or a load balancer. `highlander source list` shows the silent " +
-			"sources. For each one that is gone for good: `highlander source forget GROUP SOURCE`",
+			"sources. For each one that is permanently gone: `highlander source forget GROUP SOURCE`",
 	}
 	if subject == subjectSilent {
 		all.Text = fmt.Sprintf("%s have stopped sending: all their sources are silent", text.Count(len(found), "group"))

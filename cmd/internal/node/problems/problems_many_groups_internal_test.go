@@ -25,7 +25,7 @@ func TestManySilentGroupsAreOneProblem(t *testing.T) {
 	expect.Equal(t, "silent groups", found[1].Text+". "+found[1].Detail,
 		"200 groups have stopped sending: all their sources are silent. site000, site001, site002 and 197 more.")
 	expect.Equal(t, "since", found[1].Since, after(3300))
-	expect.Equal(t, "groups without a standby", found[2].Text, "200 groups have no standby: only one source of each sends")
+	expect.Equal(t, "groups without a standby", found[2].Text, "200 groups have no standby: each has only one source that is sending")
 	for i, want := range [][2]bool{{false, false}, {true, false}, {false, true}} {
 		g := &l.Groups[i]
 		expect.Equal(t, g.Name, [2]bool{StandsFor(&found[1], g, l.Now), StandsFor(&found[2], g, l.Now)}, want)

@@ -21,17 +21,17 @@ import (
 // replaceCA lists the steps to replace the CA while all nodes stay connected. A node checks its peers against its
 // ca_file at each handshake.
 const replaceCA = "Do not just replace the file, which cuts the nodes off from each other. " +
-	"Make a new CA: `highlander tls ca --dir new`. On every node, append new/ca.crt to the CA file. " +
+	"Create a new CA: `highlander tls ca --dir new`. On every node, append new/ca.crt to the CA file. " +
 	"Only then give each node a certificate from it: `highlander tls node NAME --dir new`. " +
-	"Last, remove the old CA from the file on every node, and move the new ca.crt and ca.key over the old ones."
+	"Finally, remove the old CA from the file on every node, and move the new ca.crt and ca.key over the old ones."
 
 func findCertificateUnusable(l *Observation, report func(api.Problem)) {
 	for _, f := range l.CertificateFaults {
 		p := api.Problem{
 			Subject: f.Usage + " of " + l.Self,
 			Text:    fmt.Sprintf("%s cannot use its TLS files for %s: %s", l.Self, f.Purpose(), f.Err),
-			Detail:  "While this node leads, the samples for that destination wait in the log.",
-			Action:  "Put the right files there. The node picks them up automatically.",
+			Detail:  "While this node is the leader, the samples for that destination wait in the log.",
+			Action:  "Install the correct files. The node picks them up automatically.",
 		}
 		if f.Usage == "cluster" {
 			p.Effect, p.Detail = api.DataAtRisk, "Open connections still work, but new ones between the nodes may fail."
@@ -41,7 +41,7 @@ func findCertificateUnusable(l *Observation, report func(api.Problem)) {
 	}
 }
 
-const bundleAdvice = "While the CA is being replaced, the CA file of every node must have both the old and the new one."
+const bundleAdvice = "While the CA is being replaced, the CA file of every node must contain both the old and the new CA."
 
 // syncSlow is the typical sync duration at which a disk is reported as slow. A spinning disk needs a tenth of that.
 const syncSlow = 500 * time.Millisecond
@@ -83,7 +83,7 @@ func findDiskSlow(l *Observation, report func(api.Problem)) {
 	if l.leads() {
 		p.Text += ", and every write waits for it"
 		if len(l.Members) > 1 {
-			p.Action += " Meanwhile, let a node with a healthy disk lead: `highlander cluster transfer-leadership NAME`"
+			p.Action += " Meanwhile, move the leadership to a node with a healthy disk: `highlander cluster transfer-leadership NAME`"
 		}
 	}
 	report(p)
@@ -126,7 +126,7 @@ func findCertificateExpires(l *Observation, report func(api.Problem)) {
 			Action:  "Replace the file. It is reloaded within a minute.",
 		}
 		if c.Usage == "cluster" {
-			p.Action = fmt.Sprintf("Make a new one where ca.key is: `highlander tls node %s --force`. Then replace the files on %s. They are reloaded within a minute.",
+			p.Action = fmt.Sprintf("Renew it in the directory that has ca.key: `highlander tls node %s --force`. Then replace the files on %s. They are reloaded within a minute.",
 				text.ShellWord(l.Self), l.Self)
 		}
 		if c.Usage == "cluster_ca" {
@@ -179,7 +179,7 @@ func (l *Observation) blameOtherFiles(p api.Problem) api.Problem {
 		p.Effect = api.WritesRejected // also with drop_oldest: there is too little to drop
 		p.Text = fmt.Sprintf("The disk of %s is full: writes are rejected", l.Self)
 	}
-	p.Detail += fmt.Sprintf(" No backlog causes that: the log takes %s.", text.Size(l.Disk.WALBytes))
+	p.Detail += fmt.Sprintf(" The cause is not a backlog: the log uses %s.", text.Size(l.Disk.WALBytes))
 	p.Action = fmt.Sprintf("Remove other files from the volume of %s, enlarge it, or lower storage.min_free_bytes and restart.",
 		l.Config.Storage.Path)
 	return p
@@ -238,7 +238,7 @@ func findJoinUnconfigured(l *Observation, report func(api.Problem)) {
 	} else if n := len(l.Members); n > 1 && len(l.Config.Cluster.Join) == 0 {
 		report(api.Problem{
 			Subject: l.Self,
-			Text:    fmt.Sprintf("%s has no cluster.join: with a new disk it could not take its old place", l.Self),
+			Text:    fmt.Sprintf("%s has no cluster.join: it could not rejoin the cluster if its disk were replaced", l.Self),
 			Action:  fmt.Sprintf("Set cluster.join to the addresses of all %d nodes, and reload.", n),
 		})
 	}
@@ -275,7 +275,7 @@ const (
 
 // rejectionActions say what to do about rejected write requests, by their status.
 var rejectionActions = map[int]string{
-	http.StatusUnauthorized:          "Give the sender a user and a password of web.config_file.",
+	http.StatusUnauthorized:          "Give the sender a user name and password from web.config_file.",
 	http.StatusForbidden:             "Correct the sender's tenant or group, or allow them in web.permissions.",
 	http.StatusRequestEntityTooLarge: "Lower max_samples_per_send in the sender's queue_config." + queueWarning,
 }
@@ -288,7 +288,7 @@ func findRequestsRejected(l *Observation, report func(api.Problem)) {
 		}
 		action := cmp.Or(rejectionActions[r.Status], "Correct the sender or its series. The sender's log has the full response.")
 		if r.Status == http.StatusNotFound {
-			action = fmt.Sprintf("End the sender's remote_write url with %s/api/v1/write.", l.Config.Web.PathPrefix())
+			action = fmt.Sprintf("Make sure that the sender's remote_write url ends in %s/api/v1/write.", l.Config.Web.PathPrefix())
 		}
 		report(api.Problem{
 			Subject: fmt.Sprintf("%d of %s", r.Status, l.Self), Since: r.Since,
@@ -332,7 +332,7 @@ func findNoMajority(l *Observation, report func(api.Problem)) {
 			recovery = fmt.Sprintf("`highlander cluster recover --config.file %s --storage.path %s`",
 				text.ShellWord(l.ConfigFile), text.ShellWord(l.Config.Storage.Path))
 		}
-		p.Action = fmt.Sprintf("Start %s, or fix the network between the nodes. If their disks are lost for good, stop %s and run there: %s", silent, l.Self, recovery)
+		p.Action = fmt.Sprintf("Start %s, or fix the network between the nodes. If their disks are permanently lost, stop %s and run there: %s", silent, l.Self, recovery)
 	case l.Leaderless != nil:
 		p.Text = fmt.Sprintf("%s rejects writes: %s", l.Self, l.Leaderless)
 	}
@@ -345,7 +345,7 @@ func findNoMajority(l *Observation, report func(api.Problem)) {
 		} else if len(absent) > 0 {
 			p.Action = fmt.Sprintf("Start highlander at %s, or fix the network between the nodes.", text.List(absent))
 		} else if len(l.Contacts) > 0 {
-			p.Action = "All nodes of cluster.join respond. If this lasts, fix what is named here; their logs say more."
+			p.Action = "All nodes of cluster.join respond. If this persists, fix the cause shown here. Their logs have details."
 		}
 	}
 	report(p)

@@ -74,7 +74,7 @@ func (l *Observation) describeSilentPaths(group fsm.GroupID, server *api.SourceS
 	switch {
 	case len(toNodes) > 0:
 		paths = toNodes
-		fact = "although highlander is up there"
+		fact = "although highlander is running there"
 	case slices.ContainsFunc(server.Paths, func(p api.PathStatus) bool { return l.isNode(p.Name) }):
 		fact = "and the cluster has no such node"
 		action = "If that node was removed, remove its remote_write entry from one server at a time, each while it is the standby: " +
@@ -83,7 +83,7 @@ func (l *Observation) describeSilentPaths(group fsm.GroupID, server *api.SourceS
 	return api.Problem{
 		Subject: SubjectOf(group, server.Name),
 		Text:    fmt.Sprintf("Source %s of %s sends nothing via %s, %s", server.Name, GroupText(group), text.List(paths), fact),
-		Action:  action + " If the entry is gone for good: " + sourceCommand("forget --path "+text.ShellWord(paths[0]), group, server.Name),
+		Action:  action + " If the entry is permanently gone: " + sourceCommand("forget --path "+text.ShellWord(paths[0]), group, server.Name),
 	}
 }
 
@@ -94,7 +94,7 @@ func reportPathNotInForce(l *Observation, item ingest.Ignored, report func(api.P
 	}
 	report(api.Problem{
 		Subject: item.Name,
-		Text:    "The URL parameter highlander_path is not in force: a server with an entry for each node can have its samples stored twice",
+		Text:    "The URL parameter highlander_path has no effect: a server with an entry for each node can have its samples stored twice",
 		Detail:  fmt.Sprintf("last from %s, for %s", item.Host, GroupText(item.Group)),
 		Action:  "It needs feature level 7: upgrade all nodes, and remove cluster.max_feature_level.",
 	})
@@ -113,8 +113,8 @@ func (l *Observation) doubleSendingAdvice(group fsm.GroupID, source string) stri
 		entries = append(entries, "`"+l.pathURL(&l.Members[i], group.Name, source)+"`")
 	}
 	slices.Sort(entries)
-	return "If a server has a remote_write entry for each node, give each entry a path whose name differs from the others', " +
-		"and keep its own address: " +
+	return "If a server has a remote_write entry for each node, give each entry a unique path name, " +
+		"and keep its address: " +
 		strings.Join(entries, ", ") + ". Upgrade all nodes first, and give every entry the same write_relabel_configs. " + ofServers
 }
 

@@ -26,10 +26,10 @@ func findPathsDiffer(l *Observation, report func(api.Problem)) {
 		entries := "remote_write " + text.VerbForm(len(odd), "entry", "entries") + " for " + via
 		p := api.Problem{
 			Subject: SubjectOf(d.Group, d.Source),
-			Text: fmt.Sprintf("Source %s of %s sends other samples via %s than via its other paths, so the stored series change "+
+			Text: fmt.Sprintf("Source %s of %s sends different samples via %s than via its other paths, so the stored series change "+
 				"when a node fails", d.Source, GroupText(d.Group), via),
 			Detail: "samples of the same period: " + strings.Join(counts, ", "),
-			Action: fmt.Sprintf("Compare the %s of Prometheus %s with its others: all need the same write_relabel_configs.",
+			Action: fmt.Sprintf("Compare the %s of Prometheus %s with its other entries: all need the same write_relabel_configs.",
 				entries, text.Name(d.Source)),
 		}
 		if d.HasOtherServer {

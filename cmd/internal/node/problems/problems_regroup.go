@@ -20,7 +20,7 @@ func findRegroupingLimited(l *Observation, report func(api.Problem)) {
 			Subject: d.Name,
 			Text: fmt.Sprintf("Samples for %s are not regrouped by series: the leader has memory for only %s series",
 				d.Name, text.Number(d.RegroupLimit)),
-			Detail: "They take several times the bytes on the link, also with batch_send_deadline. No sample is lost.",
+			Detail: "Sending them takes several times as many bytes, even with batch_send_deadline. No sample is lost.",
 			Action: "Raise the memory limit of every node, or GOMEMLIMIT outside a container, by 1 GiB for each million series " +
 				"and destination. Beyond three million series, divide the groups among several clusters.",
 		})

@@ -15,8 +15,8 @@ func findRepairLostSamples(l *Observation, report func(api.Problem)) {
 	report(api.Problem{
 		Effect: api.DataLost, Subject: l.Self, Since: l.Loss.Repaired,
 		Text:   fmt.Sprintf("The repair of %s could not save all of its backlog: samples are missing %s", l.Self, l.Loss.Period()),
-		Detail: fmt.Sprintf("It could not read %s that still waited for delivery. Nearly every entry holds samples.", entries),
-		Action: fmt.Sprintf("The Prometheus servers may still have that period in their own databases. This problem ends "+
+		Detail: fmt.Sprintf("It could not read %s that had not been delivered yet. Nearly every entry holds samples.", entries),
+		Action: fmt.Sprintf("The Prometheus servers may still have that period in their own databases. This problem clears "+
 			"a day after the repair, or when you run on %s: `highlander wal acknowledge --storage.path %s`",
 			l.Self, text.ShellWord(l.Config.Storage.Path)),
 	})

@@ -32,14 +32,14 @@ func findSenderOptionIgnored(l *Observation, report func(api.Problem)) {
 			advice = "Check its spelling: highlander knows highlander_group, highlander_source, highlander_path and highlander_weight, " +
 				"and the headers X-Highlander-Group, X-Highlander-Source and X-Highlander-Weight."
 		case item.Reason == ingest.IgnoredNotListed:
-			advice = "Tenants that differ only in it are merged. Add it to sources.tenant_headers."
+			advice = "Tenants that differ only in this header are merged. Add it to sources.tenant_headers."
 		case item.Reason == ingest.IgnoredOtherTenant:
-			advice = "The request names two tenants, and the first of sources.tenant_headers counts. Remove one of the headers."
+			advice = "The request names two tenants, and the header listed first in sources.tenant_headers wins. Remove one of the headers."
 		case item.Reason == ingest.IgnoredBelowLevel:
-			advice = "Tenants that differ only in it are merged. It needs feature level 4: upgrade all nodes, and remove " +
+			advice = "Tenants that differ only in this header are merged. It needs feature level 4: upgrade all nodes, and remove " +
 				"cluster.max_feature_level."
 		case strings.HasPrefix(name, "extra_label"):
-			advice = "Put the label into external_labels of the sender. If all senders have the same, add it to the url of the destination."
+			advice = "Put the label into external_labels of the sender. If it is the same for all senders, add it to the url of the destination."
 		}
 		report(api.Problem{
 			Subject: name, Text: fmt.Sprintf("The %s %s of a sender is ignored, and does not reach the storage", what, name),
@@ -55,7 +55,7 @@ func reportRejectedPair(l *Observation, item ingest.Ignored, report func(api.Pro
 	}
 	report(api.Problem{
 		Subject: item.Name, Effect: api.WritesRejected,
-		Text:   "Writes of tenants that AccountID and ProjectID name together are rejected: they need feature level 5",
+		Text:   "Writes of tenants identified by both AccountID and ProjectID are rejected: they need feature level 5",
 		Detail: fmt.Sprintf("last from %s, for %s", item.Host, GroupText(item.Group)),
 		Action: "Upgrade all nodes, and remove cluster.max_feature_level.",
 	})
@@ -74,11 +74,11 @@ func (l *Observation) explainByLabel(p api.Problem, group fsm.GroupID) api.Probl
 		values[i] = strings.Map(replaceUnprintable, values[i])
 	}
 	p.Text += fmt.Sprintf(". Its servers differ in the label %s (%s)", name, strings.Join(values, ", "))
-	ofSites := "give each a group of its own: ?highlander_group=NAME in its remote_write url"
+	ofSites := "give each its own group: ?highlander_group=NAME in its remote_write url"
 	if strings.Contains(group.Name, "/") { // the Prometheus Operator's NAMESPACE/NAME
 		ofSites += fmt.Sprintf(", or {group: [%s, prometheus], replica: prometheus_replica} in sources.labels", name)
 	}
-	p.Action = fmt.Sprintf("If %s tells sites or shards apart, %s. If it tells the servers of a pair apart, name it as replica in "+
+	p.Action = fmt.Sprintf("If %s tells sites or shards apart, %s. If it tells the servers of a pair apart, configure it as replica in "+
 		"sources.labels: [{group: %s, replica: %s}].", name, ofSites, groupLabelBeside(label.Name), name) + queueWarning
 	return p
 }

@@ -87,11 +87,11 @@ func (l *Observation) reportWithoutStandby(g *api.GroupStatus, report func(api.P
 		return
 	case len(heard) == 0:
 		p.Text = fmt.Sprintf("%s has stopped sending: %s", group, silentText(missed))
-		p.Action = fmt.Sprintf("Start Prometheus %s, or fix its connection to highlander. If the group is gone for good: %s",
+		p.Action = fmt.Sprintf("Start Prometheus %s, or fix its connection to highlander. If the group is permanently gone: %s",
 			text.Names(missed), forgetCommands(g))
 	default:
 		p.Text = fmt.Sprintf("%s has no standby: %s", group, silentText(missed))
-		p.Action = fmt.Sprintf("Start Prometheus %s. If it is gone for good: %s", text.Names(missed), sourceCommand("forget", g.ID(), missed[0]))
+		p.Action = fmt.Sprintf("Start Prometheus %s. If it is permanently gone: %s", text.Names(missed), sourceCommand("forget", g.ID(), missed[0]))
 	}
 	report(p)
 }
@@ -137,18 +137,18 @@ func findSourcePartial(l *Observation, report func(api.Problem)) {
 		report(api.Problem{
 			Subject: SubjectOf(p.Group, p.Current),
 			Text:    fmt.Sprintf("Source %s of %s sends less than 90%% of what its standby %s sends", p.Current, GroupText(p.Group), p.Standby),
-			Action: fmt.Sprintf("Check whether %s has lost targets or shards. If %s is right: %s",
+			Action: fmt.Sprintf("Check whether %s has lost targets or shards. If %s has the right targets: %s",
 				text.Name(p.Current), text.Name(p.Standby), sourceCommand("promote", p.Group, p.Standby)),
 		})
 	}
 }
 
 // namingAdvice is the action for two servers of a group that do not have different names.
-const namingAdvice = "Add ?highlander_group=NAME&highlander_source=a to the remote_write url of one server, and the same with highlander_source=b to that of the other." +
+const namingAdvice = "Add ?highlander_group=NAME&highlander_source=a to the remote_write url of one server, and use highlander_source=b on the other." +
 	queueWarning
 
 // queueWarning is appended to all advice that changes a server's remote_write.
-const queueWarning = " Change a server's remote_write only while it has caught up: Prometheus skips what it has not sent."
+const queueWarning = " Change a server's remote_write only after it has caught up: Prometheus skips unsent samples."
 
 // findSourceTwice finds several servers that send under the name of one source.
 func findSourceTwice(l *Observation, report func(api.Problem)) {
@@ -159,11 +159,11 @@ func findSourceTwice(l *Observation, report func(api.Problem)) {
 		who := fmt.Sprintf("Several servers send as source %s of %s, from %s", c.Source, GroupText(c.Group), text.List(c.Hosts))
 		effect, action := "each sample is stored twice or more, and there is no standby", l.doubleSendingAdvice(c.Group, c.Source)
 		if len(c.Hosts) == 1 {
-			who += ", or one server does with several remote_write entries"
+			who += ", or one server has several remote_write entries"
 		}
 		if c.Apart {
 			effect = "they scrape different targets, and none of them has a standby"
-			action = "Give each pair of servers a group of its own: add ?highlander_group=NAME to its remote_write url." + queueWarning
+			action = "Give each pair of servers its own group: add ?highlander_group=NAME to its remote_write url." + queueWarning
 		}
 		report(l.explainByLabel(api.Problem{Subject: SubjectOf(c.Group, c.Source), Text: who + ": " + effect, Action: action}, c.Group))
 	}

@@ -36,7 +36,7 @@ func findSamplesTooOld(l *Observation, report func(api.Problem)) {
 			lost.Detail += l.quoteStorage(d.Name, egress.DroppedTooOld)
 			report(describeLost(lost))
 		case isDropping && hasAgeLimit: // the operator wants this loss, so it is only a warning
-			dropped.Text = fmt.Sprintf("Samples for %s were dropped as too old, for its sample_age_limit or for the storage", d.Name)
+			dropped.Text = fmt.Sprintf("Samples for %s were dropped as too old, by its sample_age_limit or by the storage", d.Name)
 			dropped.Action = stopLoss(d.Name, "Raise sample_age_limit and reload every node. "+windowAdvice(l.Now, time.Time{}))
 			report(dropped)
 		case isDropping && !l.HoldsRefused:
@@ -48,7 +48,7 @@ func findSamplesTooOld(l *Observation, report func(api.Problem)) {
 func (l *Observation) describeHeld(name string, held *api.HeldSamples) api.Problem {
 	return api.Problem{
 		Effect: api.DataAtRisk, Subject: name, Text: name + " has refused samples as too old: they can be sent again",
-		Detail: fmt.Sprintf("The log keeps %s until %s UTC, as long as it is under half of its limit.",
+		Detail: fmt.Sprintf("The log keeps %s until %s UTC, as long as it is below half of its size limit.",
 			text.Count(held.Samples, "sample"), held.Until.UTC().Format("2006-01-02 15:04")),
 		Action: l.heldAdvice(name, held) + " " + replayAdvice(name),
 	}
@@ -67,7 +67,7 @@ func (l *Observation) ageLimit(name string) time.Duration {
 func (l *Observation) heldAdvice(name string, held *api.HeldSamples) string {
 	advice := windowAdvice(l.Now, held.OldestAt)
 	if limit := l.ageLimit(name); limit > 0 && l.Now.Sub(held.OldestAt)+time.Hour > limit {
-		advice += " Raise sample_age_limit as far, and reload every node."
+		advice += " Raise sample_age_limit to the same duration, and reload every node."
 	}
 	return advice
 }

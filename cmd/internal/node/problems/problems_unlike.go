@@ -31,15 +31,15 @@ func findSourcesDiffer(l *Observation, report func(api.Problem)) {
 		}
 		report(l.explainByLabel(api.Problem{
 			Subject: SubjectOf(group, ""),
-			Text: fmt.Sprintf("The sources of %s are no replicas of each other, and what %s %s is discarded, because the group is "+
-				"pinned or has fill: false", GroupText(group), someNames(names), text.VerbForm(len(names), "sends", "send")),
+			Text: fmt.Sprintf("The sources of %s are not replicas of each other, and the samples of %s are discarded, because the "+
+				"group is pinned or has fill: false", GroupText(group), someNames(names)),
 			Action: strangersAdvice,
 		}, group))
 	}
 }
 
-const strangersAdvice = "Give each server, each shard and each site a group of its own: highlander_group in the URL. If they are a pair, " +
-	"name the label that tells them apart as replica in sources.labels." + queueWarning
+const strangersAdvice = "Give each server, shard or site its own group, with highlander_group in the URL. If they are a pair, " +
+	"configure the label that tells them apart as replica in sources.labels." + queueWarning
 
 // hasUnnamedSenders reports whether several senders without names write to a group.
 func (l *Observation) hasUnnamedSenders(group fsm.GroupID) bool {
@@ -77,26 +77,27 @@ func (l *Observation) describeNoReplicas(f *ingest.FillStatus) api.Problem {
 	p := api.Problem{Subject: SubjectOf(f.Group, "")}
 	switch {
 	case len(f.Strangers) > 0 && l.hasUnexamined(f.Group):
-		p.Text = fmt.Sprintf("The sources of %s are no replicas of each other. %s. If they are a pair, the rest is stored twice, "+
+		p.Text = fmt.Sprintf("The sources of %s are not replicas of each other. %s. If they are a pair, the rest is stored twice, "+
 			"and sums are doubled", GroupText(f.Group), unexaminedText)
 		p.Action = strangersAdvice
 	case len(f.Strangers) > 0:
-		p.Text = fmt.Sprintf("The sources of %s are no replicas of each other, so all that %s %s is stored too, but later. If they "+
-			"are a pair, it is stored twice, and sums are doubled",
-			GroupText(f.Group), someNames(f.Strangers), text.VerbForm(len(f.Strangers), "sends", "send"))
+		p.Text = fmt.Sprintf("The sources of %s are not replicas of each other, so all samples of %s are stored too, with a delay. "+
+			"If they are a pair, samples are stored twice, and sums are doubled", GroupText(f.Group), someNames(f.Strangers))
 		p.Action = strangersAdvice
 	case f.SharesFewSeries:
-		p.Text = fmt.Sprintf("The sources of %s hardly share a series, and only those of the current one are stored", GroupText(f.Group))
-		p.Action = "If a label tells the servers of a pair apart, name it as replica label in sources.labels. If they are " +
-			"not a pair, as when a target's own label cluster joins two sites, give each a group: highlander_group in the URL." + queueWarning
+		p.Text = fmt.Sprintf("The sources of %s have almost no series in common, and only the current source's series are stored",
+			GroupText(f.Group))
+		p.Action = "If a label tells the servers of a pair apart, configure it as replica in sources.labels. If they are not a pair, " +
+			"for example because a target's own cluster label puts two sites into one group, give each its own group, with " +
+			"highlander_group in the URL." + queueWarning
 	default:
 		p.Text = fmt.Sprintf("The sources of %s scrape different targets", GroupText(f.Group))
-		p.Action = "If they are shards or sites, give each shard and each site a group of its own: highlander_group in " +
-			"the URL. Do so too if a target's own label cluster joins them. If they are a pair, compare their Targets pages." + queueWarning
+		p.Action = "If they are shards or sites, give each its own group, with highlander_group in the URL. Do the same if " +
+			"a target's own cluster label puts them into one group. If they are a pair, compare their Targets pages." + queueWarning
 	}
 	var details []string
 	for _, lack := range f.Lacks[:min(len(f.Lacks), 4)] {
-		details = append(details, fmt.Sprintf("%s lacks %s%s", lack.Source, text.Count(lack.Targets, "target"), jobsText(lack.Jobs)))
+		details = append(details, fmt.Sprintf("%s is missing %s%s", lack.Source, text.Count(lack.Targets, "target"), jobsText(lack.Jobs)))
 	}
 	p.Detail = strings.Join(slices.Compact(details), "; ")
 	return p
@@ -116,17 +117,17 @@ func describeConfigurations(f *ingest.FillStatus) api.Problem {
 		}
 	}
 	targets := func(count int, jobs []string) string { return text.Count(count, "target") + jobsText(jobs) }
-	add(c.Renamed.Count, "has other labels on %s", targets(c.Renamed.Count, c.Renamed.Names))
-	add(c.LackedRules.Count, "lacks the %s", namedText("rule", c.LackedRules.Count, c.LackedRules.Names))
-	add(c.StoppedMetrics.Count, "alone sends the %s", namedText("metric", c.StoppedMetrics.Count, c.StoppedMetrics.Names))
-	add(c.CurrentLacks.Count, "alone scrapes %s", targets(c.CurrentLacks.Count, c.CurrentLacks.Names))
-	add(c.StandbyLacks.Count, "lacks %s", targets(c.StandbyLacks.Count, c.StandbyLacks.Names))
+	add(c.Renamed.Count, "has different labels on %s", targets(c.Renamed.Count, c.Renamed.Names))
+	add(c.LackedRules.Count, "is missing the %s", namedText("rule", c.LackedRules.Count, c.LackedRules.Names))
+	add(c.StoppedMetrics.Count, "sends the extra %s", namedText("metric", c.StoppedMetrics.Count, c.StoppedMetrics.Names))
+	add(c.CurrentLacks.Count, "additionally scrapes %s", targets(c.CurrentLacks.Count, c.CurrentLacks.Names))
+	add(c.StandbyLacks.Count, "is missing %s", targets(c.StandbyLacks.Count, c.StandbyLacks.Names))
 	return api.Problem{
 		Subject: SubjectOf(f.Group, ""),
-		Text: fmt.Sprintf("The configuration of %s differs from that of the current source of %s: %s %s",
+		Text: fmt.Sprintf("The configuration of %s differs from the current source's in %s: %s %s",
 			someNames(standbys), GroupText(f.Group), c.Standby, strings.Join(differences, "; ")),
 		Action: fmt.Sprintf("Reload the Prometheus that has missed a change. Until then the current source's labels, metrics and rules "+
-			"are stored. If %s is right: %s", text.Name(c.Standby), sourceCommand("promote", f.Group, c.Standby)),
+			"are stored. If %s has the right configuration: %s", text.Name(c.Standby), sourceCommand("promote", f.Group, c.Standby)),
 	}
 }
 
@@ -141,13 +142,13 @@ func namedText(thing string, count int, names []string) string {
 
 // withheldAdvice explains each reason to withhold samples.
 var withheldAdvice = map[string]string{
-	"renamed_target":  "The current source scrapes these targets under other labels. Compare the configurations of the servers.",
+	"renamed_target":  "The current source scrapes these targets with different labels. Compare the configurations of the servers.",
 	"only_on_standby": "The current source scrapes these targets without these series. Compare the relabelling rules and versions of the servers.",
-	"rule_or_alert":   "The current source has no such results. Compare the rules of the servers.",
-	"failed_scrape":   "A standby cannot scrape targets that the current source does not have. Look at its Targets page and its discovery.",
+	"rule_or_alert":   "The current source does not have these rule results or alerts. Compare the rules of the servers.",
+	"failed_scrape":   "A standby cannot scrape targets that the current source does not have. Look at its Targets page and its service discovery.",
 	"unsafe_fill":     "The current source has holes that cannot be filled safely. Look at its remote-write queue, and at the clocks of both servers.",
 	"old_backlog":     "A standby is sending a backlog. Nothing is lost if it is a replica of the current source.",
-	"too_late":        "The current source has holes, and the standby's samples come too late. Look at the standby's remote-write queue.",
+	"too_late":        "The current source has holes, and the standby's samples arrive too late. Look at the standby's remote-write queue.",
 }
 
 // findStandbyWithheld finds groups whose standbys' samples have been withheld for minutes, if no other problem explains
@@ -156,11 +157,11 @@ func findStandbyWithheld(l *Observation, report func(api.Problem)) {
 	for group, cut := range l.CutOff {
 		report(api.Problem{
 			Subject: SubjectOf(group, ""),
-			Text: fmt.Sprintf("Old samples of %s in %s were not stored. They are lost unless it is a replica of "+
-				"another source, which highlander could not tell", text.Name(cut.Source), GroupText(group)),
+			Text: fmt.Sprintf("Old samples of %s in %s were not stored. They are lost unless that source is a replica of "+
+				"another one, which highlander could not determine", text.Name(cut.Source), GroupText(group)),
 			Detail: text.Count(cut.Samples, "sample"),
-			Action: "If the two are no pair, give each a group of its own: highlander_group in the URL. Then send that time again." +
-				queueWarning,
+			Action: "If the sources are not a pair, give each its own group, with highlander_group in the URL. " +
+				"Then send that period again." + queueWarning,
 		})
 	}
 	for i := range l.Fills {
@@ -186,23 +187,24 @@ func findStandbyWithheld(l *Observation, report func(api.Problem)) {
 // describeUnnamedSenders returns the effect of treating unnamed senders as the sources of a group, and what to do about
 // it.
 func (l *Observation) describeUnnamedSenders(group fsm.GroupID, current string) (effect, action string) {
-	const ownGroups = "Give each server a group of its own: add ?highlander_group=NAME&highlander_source=a to its remote_write url." +
+	const ownGroups = "Give each server its own group: add ?highlander_group=NAME&highlander_source=a to its remote_write url." +
 		queueWarning
+	const pairStoredTwice = "If two of them are a pair, their samples are stored twice"
 	treated := "they are treated as sources of " + GroupText(group)
 	switch f := l.fillsOf(group); {
 	case slices.Contains(l.Crowded, group):
-		return treated + ", which is full. Those that find no place in it are stored without deduplication",
-			ownGroups + " If none of them is part of a pair: sources.unidentified: pass."
+		return treated + ", which is full. The samples of servers that do not fit are stored without deduplication",
+			ownGroups + " If none of them is part of a pair, set sources.unidentified: pass."
 	case len(f.Strangers) > 0 && l.hasUnexamined(group):
-		return treated + ", though they are no replicas. " + unexaminedText + ". If two are a pair, it is stored twice", ownGroups
+		return treated + ", though they are not replicas. " + unexaminedText + ". " + pairStoredTwice, ownGroups
 	case len(f.Strangers) > 0:
-		return treated + ", though they are no replicas. All are stored, some later. If two are a pair, it is stored twice", ownGroups
+		return treated + ", though they are not replicas. All samples are stored, some with a delay. " + pairStoredTwice, ownGroups
 	case len(l.DiscardedStrangers[group]) > 0:
-		return treated + ", though they are no replicas. Only " + current + " is stored, because the group is pinned or has fill: false", ownGroups
+		return treated + ", though they are not replicas. Only " + current + " is stored, because the group is pinned or has fill: false", ownGroups
 	case len(f.Addresses) > 0:
-		return "they are one server behind several addresses. All its samples are stored, some later",
+		return "they are one server behind several addresses. All its samples are stored, some with a delay",
 			"Add ?highlander_group=NAME&highlander_source=a to its remote_write url." +
 				queueWarning
 	}
-	return treated + ", and only " + current + " is let through", namingAdvice
+	return treated + ", and only " + current + " is forwarded", namingAdvice
 }

@@ -14,7 +14,9 @@ func TestNothingIsCalledStoredThatWasDiscardedUnexamined(t *testing.T) {
 	l := healthy()
 	l.Fills = []ingest.FillStatus{{Group: group, Differ: true, Strangers: []string{"h2"}}}
 	l.NameConflicts = []ingest.NameConflict{{Group: group, Unnamed: true, Hosts: []string{"h1", "h2"}}}
-	claimsAll := func() bool { return strings.Contains(problemsOfKind(l, "source_unnamed")[0].Text, "All are stored") }
+	claimsAll := func() bool {
+		return strings.Contains(problemsOfKind(l, "source_unnamed")[0].Text, "All samples are stored")
+	}
 	expect.Equal(t, "the claim without a loss", claimsAll(), true)
 
 	l.CutOff = map[fsm.GroupID]ingest.CutOff{group: {Source: "h2", Samples: 7}}

@@ -38,12 +38,12 @@ func findVerifyFindings(l *Observation, report func(api.Problem)) {
 			command += " " + name + " " + text.ShellWord(selector)
 		}
 		p := api.Problem{
-			Subject: v.Destination, Text: fmt.Sprintf("The samples at %s differ from those of the Prometheus servers", v.Destination),
-			Detail: fmt.Sprintf("Open: %s, from %s UTC on.", text.Count(len(v.OpenFindings), "finding"), v.Findings.From.Format(time.DateTime)),
+			Subject: v.Destination, Text: fmt.Sprintf("The samples at %s differ from the samples on the Prometheus servers", v.Destination),
+			Detail: fmt.Sprintf("Open: %s, starting at %s UTC.", text.Count(len(v.OpenFindings), "finding"), v.Findings.From.Format(time.DateTime)),
 			Action: fmt.Sprintf("For the newest finding and its remedy, run on a node: `%s`", command),
 		}
 		if l.FeatureLevel >= fsm.Level8 {
-			p.Action += ". If you can do without those samples: `highlander gap acknowledge --findings" + l.destinationFlag(v.Destination) + "`"
+			p.Action += ". If you do not need those samples: `highlander gap acknowledge --findings" + l.destinationFlag(v.Destination) + "`"
 		}
 		report(p)
 	}
@@ -56,11 +56,11 @@ func findVerifyOverdue(l *Observation, report func(api.Problem)) {
 		}
 		p := api.Problem{
 			Subject: v.Destination, Detail: v.LastText(),
-			Text:   fmt.Sprintf("No verify of %s has finished for %s", v.Destination, text.Seconds(2*v.EverySeconds)),
+			Text:   fmt.Sprintf("No verify run for %s has finished in %s", v.Destination, text.Seconds(2*v.EverySeconds)),
 			Action: fmt.Sprintf("To see why, run on %s: `%s`", l.Self, l.verifyCommand(v.Destination)),
 		}
 		if l.FeatureLevel < fsm.Level7 {
-			p.Action = "verify.every needs feature level 7. Upgrade all nodes, and do not hold it with cluster.max_feature_level."
+			p.Action = "verify.every needs feature level 7. Upgrade all nodes, and remove cluster.max_feature_level."
 		}
 		report(p)
 	}
@@ -74,7 +74,7 @@ func findGapGivenUp(l *Observation, report func(api.Problem)) {
 	last := &gaps[len(gaps)-1]
 	report(api.Problem{
 		Text: fmt.Sprintf("The cluster cannot refill %s automatically", text.Count(len(gaps), "gap")), Detail: last.RefillText(),
-		Action: fmt.Sprintf("Run `%s`, which says more. If you can do without those samples: `highlander gap acknowledge %d`",
+		Action: fmt.Sprintf("Run `%s` for the full report. If you do not need those samples: `highlander gap acknowledge %d`",
 			last.RefillCommand()+l.destinationFlag(last.Refill.Destination), last.ID),
 	})
 }

@@ -16,8 +16,8 @@ func findWindowDiffers(l *Observation, report func(api.Problem)) {
 			Subject: d.Name,
 			Text:    fmt.Sprintf("The configuration and %s disagree about out_of_order_time_window: %s", d.Name, d.WindowRefusal),
 			Detail:  "Samples are delivered in order, so newest_first has no effect.",
-			Action: "Give the storage that window; highlander notices within five minutes. " +
-				"Or write the storage's own value under remote_write, and reload. `highlander doctor` finds out what it accepts.",
+			Action: "Set that window in the storage; highlander notices within five minutes. " +
+				"Or copy the storage's value to remote_write, and reload. `highlander doctor` shows what the storage accepts.",
 		})
 	}
 }

@@ -90,11 +90,11 @@ func (o *Options) build(ctx context.Context) (api.Repair, error) {
 	switch isOfCluster := len(old.nodes) > 1 || len(o.Config.Cluster.Join) > 0; {
 	case o.Force:
 	case isOfCluster:
-		return api.Repair{}, fmt.Errorf("this node belongs to a cluster, and a repair would make it a second one: move %s away "+
+		return api.Repair{}, fmt.Errorf("this node belongs to a cluster, and a repair would create a second cluster: move %s away "+
 			"and start the node empty, with cluster.join; then it gets its data from the others. If no other node has "+
 			"the data, add --force", text.ShellWord(dir))
 	case errIdentity == nil && isWhole(dir, id, old):
-		return api.Repair{}, errors.New("no damage was found; to rebuild the directory all the same, add --force")
+		return api.Repair{}, errors.New("no damage was found; to rebuild the directory anyway, add --force")
 	}
 	o.completeSettings(old)
 	if err := o.completeDestinations(old); err != nil {

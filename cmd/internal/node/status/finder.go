@@ -52,7 +52,7 @@ func NewFinder(reporter *Reporter, web *port.Port) *Finder {
 func (f *Finder) readLoss() {
 	var err error
 	if f.loss, err = datadir.ReadLoss(f.deps.Config().Storage.Path); err != nil {
-		f.deps.Logger.Error("a repair has lost samples, and its note cannot be read", "err", err)
+		f.deps.Logger.Error("a repair has lost samples, and the record of that loss cannot be read", "err", err)
 	}
 }
 
@@ -139,9 +139,9 @@ func (f *Finder) recordFeatureLevel(level uint64, now time.Time) {
 	if before == nil || level <= *before || *before == 0 && !f.deps.State.HoldsBatches() {
 		return
 	}
-	f.deps.Logger.Info("the feature level has risen: releases that lack the new level cannot open the data directory any more",
+	f.deps.Logger.Info("the feature level has risen: releases without the new level can no longer open the data directory",
 		"from", *before, "to", level)
-	f.reporter.history.AddNote(now, fmt.Sprintf("The feature level has risen from %d to %d: no rollback to a release without it", *before, level))
+	f.reporter.history.AddNote(now, fmt.Sprintf("The feature level has risen from %d to %d: you can no longer roll back to a release without it", *before, level))
 }
 
 // isHealthy reports whether subject is a reachable node, or a destination that accepts samples.

@@ -26,7 +26,7 @@ type Child struct {
 func (c Child) Check(v *config.Verify) error {
 	if c.Binary == "" && (v.Every != 0 || v.RefillGaps) {
 		return errors.New("verify.every and verify.refill_gaps run the highlander command: a program that embeds the server " +
-			"must name that binary in server.Options.Binary")
+			"must set the path of that binary in server.Options.Binary")
 	}
 	return nil
 }

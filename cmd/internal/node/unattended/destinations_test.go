@@ -55,7 +55,7 @@ func TestDestinationThatWasDownRefillsTheGapThatItInherits(t *testing.T) {
 	withTwoDestinations(t, fsm.Level9, func(t *testing.T, c *cluster) {
 		c.delivery = "down"
 		expect.Equal(t, "the runs", fmt.Sprint(c.lead(time.Hour)), "[refill --gap=1 --destination=second --send-nothing=false]")
-		expect.Equal(t, "the status", c.facts().Gaps().Gaps[1].RefillText(), "Gap 2 at lts waits: the destination is not delivering, or is behind.")
+		expect.Equal(t, "the status", c.facts().Gaps().Gaps[1].RefillText(), "Gap 2 at lts is waiting: the destination is not delivering, or is behind.")
 		c.delivery = "up"
 		expect.Equal(t, "the runs once it is back", fmt.Sprint(c.lead(time.Hour)), "[refill --gap=2 --destination=lts --send-nothing=false]")
 		expect.Equal(t, "the gaps", fmt.Sprint(c.gapStates()), "[:closed lts:closed]")
@@ -83,8 +83,8 @@ func TestEachDestinationHasItsOwnAttempts(t *testing.T) {
 		c.lead(2 * time.Hour)
 		gap := c.facts().Gaps().Gaps[0]
 		expect.Equal(t, "whether it is given up", gap.IsGivenUp(), true)
-		expect.Equal(t, "the status", gap.RefillText(), "Gap 1 at lts waits: the storage cannot be queried, or its out-of-order window "+
-			"cannot be checked. The cluster has given up gap 1 at second after 3 attempts: the refill has failed.")
+		expect.Equal(t, "the status", gap.RefillText(), "Gap 1 at lts is waiting: the storage cannot be queried, or its out-of-order window "+
+			"cannot be checked. The cluster has given up on gap 1 at second after 3 attempts: the refill has failed.")
 	})
 }
 
@@ -151,6 +151,6 @@ func TestGapOfADestinationWithoutQueryURLNamesTheKey(t *testing.T) {
 		c.closeFirstGap("lts")
 		expect.Equal(t, "the runs", len(c.lead(time.Hour)), 0)
 		advice := c.facts().Gaps().Gaps[1].QueryURLText()
-		expect.Equal(t, advice, strings.HasPrefix(advice, "second has no query URL: add verify.query_url to its entry"), true)
+		expect.Equal(t, advice, strings.HasPrefix(advice, "second has no query URL: add verify.query_url to its remote_write entry"), true)
 	})
 }

@@ -87,7 +87,7 @@ func (w *worker) endRefill(ctx context.Context, g *api.Gap, past fsm.GapAttempts
 	if record == past {
 		return nil
 	}
-	w.Logger.Info("an unattended refill has ended", "gap", g.ID, "destination", w.destination, "reason", attempt.Reason,
+	w.Logger.Info("automatic refill finished", "gap", g.ID, "destination", w.destination, "reason", attempt.Reason,
 		"failure", attempt.Failure, "attempts", record.Count)
 	return w.commitAttempts(ctx, record)
 }

@@ -83,7 +83,7 @@ func (w *worker) runVerify(ctx context.Context, f *Facts, p fsm.Period, flags []
 		return nil
 	}
 	run := proof.Run{Failure: cmp.Or(result.Failure, "its result was not recorded")}
-	w.Logger.Warn("a run of verify has failed", "destination", name, "failure", run.Failure)
+	w.Logger.Warn("verify run failed", "destination", name, "failure", run.Failure)
 	if isRecorded {
 		return nil
 	}

@@ -76,7 +76,7 @@ type pace struct {
 	looks   looking
 }
 
-var errReloaded = errors.New("the section verify has changed")
+var errReloaded = errors.New("the verify configuration has changed")
 
 func (w *worker) isReloaded() bool {
 	return !reflect.DeepEqual(w.pace.section, w.Config().VerifyOf(w.destination))
@@ -90,9 +90,9 @@ func (w *worker) runDueWork(ctx context.Context) {
 	}
 	switch err := errors.Join(w.refillGaps(ctx), w.verify(ctx)); {
 	case errors.Is(err, errReloaded):
-		w.Logger.Info("an unattended run was ended, because the section verify has changed", "destination", w.destination)
+		w.Logger.Info("automatic verify or refill cancelled, because the verify configuration has changed", "destination", w.destination)
 	case err != nil && ctx.Err() == nil:
-		w.Logger.Warn("cannot record an unattended run; the leader tries again", "destination", w.destination, "err", err)
+		w.Logger.Warn("cannot record an automatic verify or refill; the leader will retry", "destination", w.destination, "err", err)
 	}
 }
 

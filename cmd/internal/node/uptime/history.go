@@ -134,7 +134,7 @@ func Handler(state *fsm.FSM, now func() time.Time) http.Handler {
 		}
 		switch level := state.FeatureLevel(); {
 		case len(names) == 0:
-			fail(http.StatusNotFound, "this node knows no destination: `highlander status` says why")
+			fail(http.StatusNotFound, "this node has no destinations: `highlander status` shows why")
 		case !slices.Contains(names, name):
 			fail(http.StatusNotFound, "unknown destination %q: want one of: %s", name, strings.Join(names, ", "))
 		case level < fsm.Level3:

@@ -22,7 +22,7 @@ func TestHeadlineIsTheWorstProblem(t *testing.T) {
 		"No problems. Writes are accepted, gaps are not recorded yet.": {},
 		"lts is unreachable or failing":                                {Problems: []api.Problem{certificate, down}},
 		full.Text:                                                      {Problems: []api.Problem{full, down}},
-		"No leader responds: it is not known whether writes are accepted.": {Problems: []api.Problem{down}, Stale: true},
+		"No leader is responding: it is not known whether writes are accepted.": {Problems: []api.Problem{down}, Stale: true},
 	} {
 		page := renderPage(t, document, false)
 		expect.Equal(t, "headline", headline.FindStringSubmatch(page)[1], want)

@@ -72,7 +72,7 @@ const (
 
 // adviseOnVminsertPath answers a sender that has kept the path of a VictoriaMetrics cluster, which names an account.
 func adviseOnVminsertPath(w http.ResponseWriter, _ *http.Request) {
-	http.Error(w, "highlander takes writes at /api/v1/write. Put vminsert's path, with its account, into the url of the destination. "+
+	http.Error(w, "highlander accepts writes at /api/v1/write. Put vminsert's path, with its account, into the url of the destination. "+
 		"For several accounts, use /insert/multitenant/prometheus/api/v1/write there, and give each sender the external label "+
 		"vm_account_id.", http.StatusNotFound)
 }
