@@ -166,7 +166,7 @@ local never = 1e9;
                  description='The runbook in docs/runbook.md has a paragraph for each kind.'),
 
         row('Sources'),
-        timeline('Who is current',
+        timeline('Current source',
                  [q('max by (tenant, group, source) (highlander_source_current{$S})', '{{tenant}} {{group}} {{source}}')],
                  [['0', 'standby', 'text'], ['1', 'current', 'blue']]),
         graph('Samples accepted, by group', [q('topk(20, sum by (tenant, group) (%s))' % rateOnce('tenant, group', 'highlander_group_samples_accepted_total'),
@@ -179,19 +179,19 @@ local never = 1e9;
               [q('sum(%s)' % rateOnce('tenant, group', 'highlander_group_samples_in_total'), 'came in from all sources'),
                q('sum(%s)' % rateOnce('tenant, group', 'highlander_group_samples_out_total'), 'kept for delivery')],
               unit='cps'),
-        graph('Standby samples that the storage lacks, by reason',
+        graph('Standby samples withheld, by reason',
               [q('sum by (group, reason) (%s) > 0' % rateByReason('tenant, group', 'highlander_group_standby_samples_withheld_total'),
                  '{{group}}: {{reason}}')],
               unit='cps',
               width=24,
               empty='none was withheld',
-              description='Samples that only a standby had, and that were withheld because they could be false.'),
+              description='Samples that only a standby had, and that were withheld because storing them could produce wrong data.'),
         graph('Samples filled, by source',
               [q('topk(20, sum by (tenant, group, source) (%s)) > 0' % rateOnce('tenant, group, source', 'highlander_source_samples_filled_total'),
                  '{{tenant}} {{group}} {{source}}')],
               unit='cps',
               empty='none was filled',
-              description='Samples of a standby that were stored because the current source had none there.'),
+              description='Samples of a standby that were stored because the current source had missed them.'),
         graph('Scrapes that no source had',
               [q('sum(increase(highlander_fill_missed_scrapes_total{$S}[$__rate_interval]))', 'scrapes')]),
         graph('Samples rejected, by reason',
@@ -211,7 +211,7 @@ local never = 1e9;
         graph('Dead letters, in samples', [q('max by (destination) (highlander_destination_dead_letter_samples{$S})', '{{destination}}')]),
 
         row('Latency'),
-        graph('Answer to a write, 99 % and 50 %', [
+        graph('Write latency, p99 and p50', [
           q('histogram_quantile(%s, sum by (le) (rate(highlander_ingest_request_duration_seconds_bucket{$S}[$__rate_interval])))' % share, share)
           for share in ['0.99', '0.5']
         ], unit='s'),
@@ -220,15 +220,15 @@ local never = 1e9;
               unit='reqps',
               stack=true,
               description='204: accepted. 202: buffered for a standby. 503: sent again by Prometheus.'),
-        graph('Answer of a destination, 99 %', [
+        graph('Destination latency, p99', [
           q('histogram_quantile(0.99, sum by (le, destination) (rate(highlander_egress_send_duration_seconds_bucket{$S}[$__rate_interval])))', '{{destination}}'),
         ], unit='s'),
-        graph('Sync of the log, 99 %', [
+        graph('Log fsync latency, p99', [
           q('histogram_quantile(0.99, sum by (le, instance) (rate(highlander_wal_fsync_duration_seconds_bucket{$S}[$__rate_interval])))', '{{instance}}'),
         ], unit='s'),
 
         row('Nodes'),
-        timeline('Nodes that answer',
+        timeline('Reachable nodes',
                  [q('max by (node) (highlander_cluster_node_reachable{$S})', '{{node}}')],
                  [['0', 'down', 'red'], ['1', 'up', 'green']],
                  width=12),

@@ -83,18 +83,18 @@ var panelValues = map[string][]result{
 	"Nodes that may still fail": {{``: 1}},
 	"Problems over time":        {{`kind="disk_short"`: 1, `kind="source_silent"`: 1, `kind="destination_unconfigured"`: 1}},
 
-	"Who is current": {{
+	"Current source": {{
 		`tenant="a",group="g",source="p0"`: 1, `tenant="a",group="g",source="p1"`: 0, `tenant="b",group="g",source="p0"`: 1,
 	}},
-	"Saved by deduplication":                            {{"": 0.5}},
-	"Samples in and out":                                {{"": 400}, {"": 200}},
-	"Standby samples that the storage lacks, by reason": {{`group="g",reason="too_late"`: 2}},
-	"Samples accepted, by group":                        {{`tenant="a",group="g"`: 200, `tenant="b",group="g"`: 60}},
-	"Switchovers, by reason":                            {{`group="g",reason="silent"`: 4, `group="g",reason="promoted"`: 1}},
-	"Samples filled, by source":                         {{`tenant="a",group="g",source="p1"`: 3}},
-	"Scrapes that no source had":                        {{``: 8}},
-	"Samples rejected, by reason":                       {{`group="g",reason="missing_name"`: 2, `group="g",reason="invalid_utf8"`: 0.25}},
-	"Age of the newest sample":                          {{`tenant="a",group="g",source="p0"`: 15}},
+	"Saved by deduplication":              {{"": 0.5}},
+	"Samples in and out":                  {{"": 400}, {"": 200}},
+	"Standby samples withheld, by reason": {{`group="g",reason="too_late"`: 2}},
+	"Samples accepted, by group":          {{`tenant="a",group="g"`: 200, `tenant="b",group="g"`: 60}},
+	"Switchovers, by reason":              {{`group="g",reason="silent"`: 4, `group="g",reason="promoted"`: 1}},
+	"Samples filled, by source":           {{`tenant="a",group="g",source="p1"`: 3}},
+	"Scrapes that no source had":          {{``: 8}},
+	"Samples rejected, by reason":         {{`group="g",reason="missing_name"`: 2, `group="g",reason="invalid_utf8"`: 0.25}},
+	"Age of the newest sample":            {{`tenant="a",group="g",source="p0"`: 15}},
 
 	"Samples in the backlog":     {{`destination="lts"`: 5000, `destination="old"`: 700}},
 	"Age of the backlog":         {{`destination="lts"`: 20}},
@@ -103,17 +103,17 @@ var panelValues = map[string][]result{
 	"Refused series":             {{`destination="lts",reason="other"`: 4}},
 	"Dead letters, in samples":   {{`destination="lts"`: 30}},
 
-	"Answer to a write, 99 % and 50 %": {{``: 0.982}, {``: 0.1}},
-	"Writes, by status":                {{`code="204"`: 6, `code="503"`: 3}},
-	"Answer of a destination, 99 %":    {{`destination="lts"`: 1.98}},
-	"Sync of the log, 99 %":            {byNode(0.099, 0.099, 0.991)},
+	"Write latency, p99 and p50": {{``: 0.982}, {``: 0.1}},
+	"Writes, by status":          {{`code="204"`: 6, `code="503"`: 3}},
+	"Destination latency, p99":   {{`destination="lts"`: 1.98}},
+	"Log fsync latency, p99":     {byNode(0.099, 0.099, 0.991)},
 
-	"Nodes that answer": {{`node="n2"`: 0}},
-	"Leader":            {byNode(1, 0, 0)},
-	"Log on disk":       {byNode(11, 12, 13), {``: 7000}},
-	"Free disk space":   {byNode(31, 32, 33)},
-	"Standby buffer":    {byNode(21, 22, 23)},
-	"Memory":            {byNode(41, 42, 43)},
+	"Reachable nodes": {{`node="n2"`: 0}},
+	"Leader":          {byNode(1, 0, 0)},
+	"Log on disk":     {byNode(11, 12, 13), {``: 7000}},
+	"Free disk space": {byNode(31, 32, 33)},
+	"Standby buffer":  {byNode(21, 22, 23)},
+	"Memory":          {byNode(41, 42, 43)},
 }
 
 // alertValues has the result of each alert's expression in one phase. Each series must also have the labels of our cluster, and
