@@ -30,7 +30,7 @@ func TestTimelineShowsEachGapInItsRow(t *testing.T) {
 	var out strings.Builder
 	expect.NoError(t, page.Execute(&out, data))
 	expect.Equal(t, "the page has a name as markup", strings.Contains(out.String(), "<prod>"), false)
-	expect.Equal(t, "the page names the older gap", strings.Contains(out.String(), "has 1 more gap"), true)
+	expect.Equal(t, "the page names the older gap", strings.Contains(out.String(), "shows 1 more gap"), true)
 }
 
 func TestTimelineOfAYoungClusterIsExplained(t *testing.T) {
