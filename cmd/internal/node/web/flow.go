@@ -146,7 +146,12 @@ func (d *pageData) flowGroups(rows []groupRow) (parts []flowPart) {
 
 func (d *pageData) flowNodes() (parts []flowPart) {
 	for _, n := range d.Cluster.Nodes {
-		isAbout := func(p *api.Problem) bool { return p.Subject == n.ID && !isAboutDelivery(p) && !isOfSources(p) }
+		isAbout := func(p *api.Problem) bool {
+			if p.Kind == "leader_overloaded" { // its subject is the group that is affected
+				return n.ID == d.Cluster.Leader
+			}
+			return p.Subject == n.ID && !isAboutDelivery(p) && !isOfSources(p)
+		}
 		part := flowPart{Name: n.ID, Note: "follower", Level: d.worstProblem(isAbout)}
 		switch {
 		case !n.Reachable:
@@ -211,10 +216,11 @@ func (d *pageData) flowExit(to *api.DestinationStatus) flowExit {
 
 func isAboutDelivery(p *api.Problem) bool {
 	kind, _, _ := strings.Cut(p.Kind, "_")
-	return slices.Contains([]string{"destination", "samples", "series", "tenant"}, kind)
+	return slices.Contains([]string{"destination", "samples", "series", "tenant", "window", "regrouping", "verify"}, kind)
 }
 
 func isOfSources(p *api.Problem) bool {
 	kind, _, _ := strings.Cut(p.Kind, "_")
-	return slices.Contains([]string{"source", "sources", "group", "standby"}, kind)
+	return slices.Contains([]string{"source", "sources", "group", "standby", "path", "paths"}, kind) ||
+		p.Kind == "leader_overloaded"
 }

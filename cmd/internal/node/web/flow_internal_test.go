@@ -67,6 +67,26 @@ func TestFlowMarksTheBrokenPart(t *testing.T) {
 	}
 }
 
+func TestFlowMarksThePartThatAProblemIsAbout(t *testing.T) {
+	const group, destination = "g0 has a problem: warning", "lts up: warning"
+	for _, tt := range []struct{ kind, subject, marked string }{
+		{"leader_overloaded", "g0", group + "; n1 leader: warning"},
+		{"path_silent", "g0/a", group},
+		{"paths_differ", "g0/a", group},
+		{"window_differs", "lts", destination},
+		{"regrouping_limited", "lts", destination},
+		{"verify_findings", "lts", destination},
+		{"verify_overdue", "lts", destination},
+	} {
+		document := healthyDocument(2)
+		// A node that has the name of the subject is not affected.
+		document.Cluster.Nodes[1].ID = tt.subject
+		document.Problems = []api.Problem{{Kind: tt.kind, Severity: api.Warning, Subject: tt.subject}}
+		data := newPageData(document, problems.Past{}, time.Now(), "", false)
+		expect.Equal(t, tt.kind, data.Flow.marked(), tt.marked)
+	}
+}
+
 func TestSendersTextStaysText(t *testing.T) {
 	const markup = `"><script>`
 	document := healthyDocument(1)
