@@ -87,12 +87,12 @@ func (v *Verification) LastText() string {
 func (d *Document) Proofs() (texts []string) {
 	for i := range d.Verifications {
 		v := &d.Verifications[i]
-		texts = append(texts, v.proofText(uint64(len(d.Groups)+d.GroupsLeftOut))+" "+v.LastText())
+		texts = append(texts, v.verifiedRangeText(uint64(len(d.Groups)+d.GroupsLeftOut))+" "+v.LastText())
 	}
 	return texts
 }
 
-func (v *Verification) proofText(groups uint64) string {
+func (v *Verification) verifiedRangeText(groups uint64) string {
 	if v.Proven.To.IsZero() {
 		return v.Destination + " is not verified."
 	}

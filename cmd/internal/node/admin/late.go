@@ -155,7 +155,7 @@ func (h *adminHandler) admitLate(late *ingest.LateRequest) error {
 	if _, isKnown := h.deps.State.Group(late.Group); !isKnown {
 		return h.explainUnknownGroup(late.Group)
 	}
-	if why := h.lateRoomAt(&d, late.Group).whyNone(); why != "" {
+	if why := h.lateRoomAt(&d, late.Group).whyFull(); why != "" {
 		return fmt.Errorf("%w: %s", api.ErrUnavailable, why)
 	}
 	return nil

@@ -41,8 +41,8 @@ func (h *adminHandler) lateRoomAt(d *fsm.Destination, id fsm.GroupID) lateRoom {
 	return room
 }
 
-// whyNone returns why there is no room for late samples, or an empty string if there is room.
-func (r lateRoom) whyNone() string {
+// whyFull returns why there is no room for late samples, or an empty string if there is room.
+func (r lateRoom) whyFull() string {
 	switch {
 	case r.logNeeded >= r.logLimit/lateLogShare:
 		return "backlogs fill half of the log, and the rest is reserved for live samples"

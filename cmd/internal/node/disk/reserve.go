@@ -33,8 +33,8 @@ const (
 	candidacyBytes = 4 << 10
 )
 
-// errScarce is the error for an entry that must wait until the disk has room.
-var errScarce = fmt.Errorf("%w: the disk is full, and the log's remaining space is reserved for delivery", api.ErrUnavailable)
+// errOnlyReserveLeft is the error for an entry that must wait until the disk has room.
+var errOnlyReserveLeft = fmt.Errorf("%w: the disk is full, and the log's remaining space is reserved for delivery", api.ErrUnavailable)
 
 // mayUseReserve reports whether an entry may be written in the reserve.
 func mayUseReserve(l *raft.Log) bool {
@@ -65,7 +65,7 @@ func (r *Reserve) CheckLeader(entries []*raft.Log) error {
 	if r.log.Room(entries, leave) {
 		return nil
 	}
-	return fmt.Errorf("%w: no room for %d entries from index %d on", errScarce, len(entries), entries[0].Index)
+	return fmt.Errorf("%w: no room for %d entries from index %d on", errOnlyReserveLeft, len(entries), entries[0].Index)
 }
 
 // CheckFollower returns an error if this node follows and has no room for entries of the leader. That is rare: the leader rejects writes
@@ -83,7 +83,7 @@ func (r *Reserve) CheckFollower(entries []*raft.Log) error {
 func (r *Reserve) CheckProposal(entry []byte) error {
 	bytes := r.segment / reserveShare
 	if !mayUseReserve(&raft.Log{Data: entry}) && r.log.Scarce(bytes+bytes/4+int64(len(entry))) {
-		return errScarce
+		return errOnlyReserveLeft
 	}
 	return nil
 }
@@ -91,7 +91,7 @@ func (r *Reserve) CheckProposal(entry []byte) error {
 // CheckCandidate returns an error if this node has no room for the entries of a leader.
 func (r *Reserve) CheckCandidate() error {
 	if r.log.Scarce(r.segment/changeShare + candidacyBytes) {
-		return errScarce
+		return errOnlyReserveLeft
 	}
 	return nil
 }

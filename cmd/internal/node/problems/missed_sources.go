@@ -32,7 +32,7 @@ func (p pairing) isUsual() bool {
 // isMissed reports whether a silent source should be reported. survivor is a source that still sends, or nil.
 func (l *Observation) isMissed(g *api.GroupStatus, silent, survivor *api.SourceStatus) bool {
 	if silent.LastRequestAt.IsZero() {
-		return l.isUnheardMissed(g, silent, survivor)
+		return l.isMissedSinceRestart(g, silent, survivor)
 	}
 	silence := l.Now.Sub(silent.LastRequestAt)
 	if survivor == nil {
@@ -48,8 +48,8 @@ func (l *Observation) isMissed(g *api.GroupStatus, silent, survivor *api.SourceS
 	return p.isUsual() && silence <= reportedFor(p.together)
 }
 
-// isUnheardMissed is isMissed for a source that has sent nothing since all nodes were restarted.
-func (l *Observation) isUnheardMissed(g *api.GroupStatus, silent, survivor *api.SourceStatus) bool {
+// isMissedSinceRestart is isMissed for a source that has sent nothing since all nodes were restarted.
+func (l *Observation) isMissedSinceRestart(g *api.GroupStatus, silent, survivor *api.SourceStatus) bool {
 	if l.Now.Sub(g.NewestSampleAt) > missedMax { // the whole group has been gone for long
 		return false
 	}

@@ -17,11 +17,11 @@ const (
 	problemBytesMax = 64 << 10
 	// problemsOfKindMin is how many problems of each kind stay in a full list. Many silent groups must not hide a node that is down.
 	problemsOfKindMin = 10
-	// problemLasts is how long a problem must last to be logged. The election of a leader causes shorter problems, which are not worth a
+	// loggedAfter is how long a problem must last to be logged. The election of a leader causes shorter problems, which are not worth a
 	// line.
-	problemLasts = 3 * time.Second
-	// problemEnds is how long a problem must be absent before it counts as over. A new leader needs some time to find it again.
-	problemEnds = 10 * time.Second
+	loggedAfter = 3 * time.Second
+	// resolvedAfter is how long a problem must be absent before it counts as over. A new leader needs some time to find it again.
+	resolvedAfter = 10 * time.Second
 )
 
 // List is the list of problems that a node shows. It remembers since when each of them lasts.
@@ -45,7 +45,7 @@ func idOf(p *api.Problem) problemID { return problemID{p.Kind, p.Subject} }
 type knownProblem struct {
 	api.Problem
 	last   time.Time // when the problem was last found
-	began  bool      // the problem has lasted for problemLasts
+	began  bool      // the problem has lasted for loggedAfter
 	logged bool      // this node or an earlier leader has logged the problem
 
 	inherited time.Time // when this node took it over from an earlier leader; zero once this node has found it itself
@@ -99,9 +99,9 @@ func (p *List) KeepAllOpen(now time.Time) {
 // LogChanges adds an event to the history for each problem that has begun or ended. It logs only the problems for which mine is true.
 func (p *List) LogChanges(logger *slog.Logger, now time.Time, isHealthy func(subject string) bool, mine func(api.Problem) bool) {
 	for id, k := range p.known {
-		away := now.Sub(k.last)
+		absent := now.Sub(k.last)
 		switch {
-		case away >= problemEnds:
+		case absent >= resolvedAfter:
 			delete(p.known, id)
 			if !k.began {
 				continue
@@ -116,7 +116,7 @@ func (p *List) LogChanges(logger *slog.Logger, now time.Time, isHealthy func(sub
 				//nolint:sloglint // people read this line: the text says which node, destination or source it is about
 				logger.Info(text, "kind", k.Kind, "duration", lasted)
 			}
-		case away == 0 && now.Sub(k.Since) >= problemLasts:
+		case absent == 0 && now.Sub(k.Since) >= loggedAfter:
 			if !k.began {
 				k.began = true
 				p.history.addEvent(Event{At: k.Since, Text: k.Text, Severity: k.Severity})

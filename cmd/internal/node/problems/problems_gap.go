@@ -61,7 +61,7 @@ func findGroupGap(l *Observation, report func(api.Problem)) {
 		return g.GroupText()
 	})
 	subjects := slices.Sorted(maps.Keys(found))
-	if len(subjects) > groupsApartMax || found[subjectWithGaps] != nil {
+	if len(subjects) > separateGroupsMax || found[subjectWithGaps] != nil {
 		all := slices.Concat(slices.Collect(maps.Values(found))...)
 		slices.SortFunc(all, func(a, b api.Gap) int { return int(a.ID) - int(b.ID) })
 		report(l.describeGaps(subjectWithGaps, "Several groups have", all, ""))
@@ -151,8 +151,8 @@ func describeSilence(group *api.GroupStatus, gap *api.Gap) api.Problem {
 	return p
 }
 
-// isLossSettled reports whether the gap that records the last repair's loss is acknowledged or closed.
-func (l *Observation) isLossSettled() bool {
+// isRepairGapResolved reports whether the gap that records the last repair's loss is acknowledged or closed.
+func (l *Observation) isRepairGapResolved() bool {
 	return slices.ContainsFunc(l.Gaps.Gaps, func(g api.Gap) bool {
 		return g.Cause == fsm.CauseRepair && g.FoundAt.UnixMilli() == l.Loss.Repaired.UnixMilli() && g.State != api.GapOpen
 	})

@@ -13,9 +13,9 @@ const (
 	behindMin = 5 * time.Minute
 	// trendPeriod is the time over which the leader judges whether a source is catching up.
 	trendPeriod = 5 * time.Minute
-	// gainMin is how much the lag must shrink within trendPeriod to count as catching up. The lag also varies with the
+	// catchUpMin is how much the lag must shrink within trendPeriod to count as catching up. The lag also varies with the
 	// scrape interval.
-	gainMin = 30 * time.Second
+	catchUpMin = 30 * time.Second
 )
 
 // Lags tracks, by problem subject, the sources whose newest known sample is old. Each leader starts with an empty Lags.
@@ -26,7 +26,7 @@ type lagTrend struct {
 	// A new leader first knows only a standby's newest stored sample, which dates from when that source was last
 	// current. The lag is confirmed once the source has sent a newer sample that is still old, or none for a whole period.
 	isConfirmed bool
-	isLasting   bool // the lag shrank by less than gainMin in the last complete period
+	isStuck     bool // the lag shrank by less than catchUpMin in the last complete period
 
 	periodStart time.Time
 	lagAtStart  time.Duration
@@ -56,7 +56,7 @@ func (t lagTrend) with(newest time.Time, lag time.Duration, now time.Time) lagTr
 	t.newest = newest
 	if now.Sub(t.periodStart).Abs() >= trendPeriod {
 		t.isConfirmed = true
-		t.isLasting = t.lagAtStart-lag < gainMin
+		t.isStuck = t.lagAtStart-lag < catchUpMin
 		t.periodStart = now
 		t.lagAtStart = lag
 	}
@@ -88,7 +88,7 @@ func findSourceBehind(l *Observation, report func(api.Problem)) {
 					Subject: subject,
 					Text: fmt.Sprintf("Source %s of %s is behind: its newest samples are %s old",
 						source.Name, GroupText(g.ID()), text.Duration(lag)),
-					Action: l.lagAdvice(source.Name, source.Name != g.Current, l.Lags[subject].isLasting),
+					Action: l.lagAdvice(source.Name, source.Name != g.Current, l.Lags[subject].isStuck),
 				})
 			}
 		}
@@ -97,10 +97,10 @@ func findSourceBehind(l *Observation, report func(api.Problem)) {
 
 // lagAdvice returns the action for a source that is behind. It suggests changing queue_config only if the lag persists,
 // because that change discards the unsent samples.
-func (l *Observation) lagAdvice(source string, isStandby, isLasting bool) string {
+func (l *Observation) lagAdvice(source string, isStandby, isStuck bool) string {
 	action := fmt.Sprintf("Wait: it may be catching up. Do not restart Prometheus %s or change its remote_write now, "+
 		"because it would skip its unsent samples.", text.Name(source))
-	if isLasting {
+	if isStuck {
 		action = fmt.Sprintf("It has made no progress in catching up for %s. If prometheus_remote_storage_shards of Prometheus %s "+
 			"is at its maximum, raise max_shards in its queue_config. That restarts its queue, which skips unsent samples: "+
 			"run `highlander refill` afterwards.", text.Duration(trendPeriod), text.Name(source))

@@ -9,14 +9,14 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
-// groupsApartMax is the most groups that each get their own problem for the same symptom. If more groups are affected,
+// separateGroupsMax is the most groups that each get their own problem for the same symptom. If more groups are affected,
 // they usually share one cause.
-const groupsApartMax = 3
+const separateGroupsMax = 3
 
 // Subjects of the problems that cover many groups.
 const (
-	subjectSilent = "silent groups"
-	subjectAlone  = "groups without a standby"
+	subjectSilent         = "silent groups"
+	subjectWithoutStandby = "groups without a standby"
 )
 
 // StandsFor reports whether p is a combined problem of many groups that also applies to g.
@@ -25,12 +25,12 @@ func StandsFor(p *api.Problem, g *api.GroupStatus, now time.Time) bool {
 		return false
 	}
 	heard := len(g.SendingSources(now))
-	return p.Subject == subjectSilent && heard == 0 || p.Subject == subjectAlone && heard == 1 && len(g.Sources) > 1
+	return p.Subject == subjectSilent && heard == 0 || p.Subject == subjectWithoutStandby && heard == 1 && len(g.Sources) > 1
 }
 
-// reportTogether reports up to groupsApartMax problems individually. It combines more than that into one problem.
+// reportTogether reports up to separateGroupsMax problems individually. It combines more than that into one problem.
 func reportTogether(found []api.Problem, subject string, report func(api.Problem)) {
-	if len(found) <= groupsApartMax {
+	if len(found) <= separateGroupsMax {
 		for _, p := range found {
 			report(p)
 		}
@@ -52,6 +52,6 @@ func reportTogether(found []api.Problem, subject string, report func(api.Problem
 		}
 	}
 	slices.Sort(names)
-	all.Detail = text.List(append(names[:groupsApartMax], text.Number(len(found)-groupsApartMax)+" more")) + "."
+	all.Detail = text.List(append(names[:separateGroupsMax], text.Number(len(found)-separateGroupsMax)+" more")) + "."
 	report(all)
 }

@@ -87,8 +87,8 @@ func (l *Observation) describeSilentPaths(group fsm.GroupID, server *api.SourceS
 	}
 }
 
-// reportPathNotInForce reports highlander_path in a cluster that cannot tell paths apart yet.
-func reportPathNotInForce(l *Observation, item ingest.Ignored, report func(api.Problem)) {
+// reportPathIgnored reports highlander_path in a cluster that cannot tell paths apart yet.
+func reportPathIgnored(l *Observation, item ingest.Ignored, report func(api.Problem)) {
 	if l.FeatureLevel >= fsm.Level7 {
 		return
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 func findRepairLostSamples(l *Observation, report func(api.Problem)) {
-	if !l.Loss.IsShown(l.Now) || l.isLossSettled() {
+	if !l.Loss.IsShown(l.Now) || l.isRepairGapResolved() {
 		return
 	}
 	entries := text.Number(l.Loss.Entries) + text.VerbForm(int(l.Loss.Entries), " entry", " entries")

@@ -19,7 +19,7 @@ func findSenderOptionIgnored(l *Observation, report func(api.Problem)) {
 			continue
 		}
 		if item.Reason == ingest.IgnoredBelowLevel && item.IsParameter {
-			reportPathNotInForce(l, item, report)
+			reportPathIgnored(l, item, report)
 			continue
 		}
 		name := strings.Map(replaceUnprintable, item.Name)
@@ -79,12 +79,12 @@ func (l *Observation) explainByLabel(p api.Problem, group fsm.GroupID) api.Probl
 		ofSites += fmt.Sprintf(", or {group: [%s, prometheus], replica: prometheus_replica} in sources.labels", name)
 	}
 	p.Action = fmt.Sprintf("If %s tells sites or shards apart, %s. If it tells the servers of a pair apart, configure it as replica in "+
-		"sources.labels: [{group: %s, replica: %s}].", name, ofSites, groupLabelBeside(label.Name), name) + queueWarning
+		"sources.labels: [{group: %s, replica: %s}].", name, ofSites, groupLabelOtherThan(label.Name), name) + queueWarning
 	return p
 }
 
-// groupLabelBeside returns a group label to suggest that differs from the given replica label.
-func groupLabelBeside(replica string) string {
+// groupLabelOtherThan returns a group label to suggest that differs from the given replica label.
+func groupLabelOtherThan(replica string) string {
 	if replica == "cluster" {
 		return "group"
 	}

@@ -16,7 +16,7 @@ func findGroupWithoutStandby(l *Observation, report func(api.Problem)) {
 	if l.Rejection != nil {
 		return
 	}
-	report = l.blamingMissingNodes(report)
+	report = l.withUnreachableNodesAdvice(report)
 	var silent, alone []api.Problem
 	for i := range l.Groups {
 		l.reportWithoutStandby(&l.Groups[i], func(p api.Problem) {
@@ -31,12 +31,12 @@ func findGroupWithoutStandby(l *Observation, report func(api.Problem)) {
 		})
 	}
 	reportTogether(l.silentGroups(silent), subjectSilent, report)
-	reportTogether(alone, subjectAlone, report)
+	reportTogether(alone, subjectWithoutStandby, report)
 }
 
-// blamingMissingNodes wraps report for problems about silent sources, so that their advice starts with the nodes that
+// withUnreachableNodesAdvice wraps report for problems about silent sources, so that their advice starts with the nodes that
 // the leader cannot reach. A source that writes to such a node looks exactly like a source that has stopped.
-func (l *Observation) blamingMissingNodes(report func(api.Problem)) func(api.Problem) {
+func (l *Observation) withUnreachableNodesAdvice(report func(api.Problem)) func(api.Problem) {
 	members := CountMembers(l.Members)
 	missing := members.missing()
 	if len(missing) == 0 {
@@ -186,7 +186,7 @@ func findSourceUnnamed(l *Observation, report func(api.Problem)) {
 		}
 		report(l.explainByLabel(api.Problem{
 			Subject: SubjectOf(c.Group, c.Source), Action: action,
-			Text: fmt.Sprintf("Several servers without a name send from %s: %s", someNames(c.Hosts), effect),
+			Text: fmt.Sprintf("Several servers without a name send from %s: %s", abbreviatedList(c.Hosts), effect),
 		}, c.Group))
 	}
 }

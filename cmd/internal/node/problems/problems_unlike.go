@@ -20,7 +20,7 @@ func findSourcesDiffer(l *Observation, report func(api.Problem)) {
 		switch f := &l.Fills[i]; {
 		case (len(f.Strangers) > 0 || f.SharesFewSeries) && l.hasUnnamedSenders(f.Group): // reported as source_unnamed
 		case f.Differ:
-			report(l.explainByLabel(l.describeNoReplicas(f), f.Group))
+			report(l.explainByLabel(l.describeUnrelatedSources(f), f.Group))
 		case len(f.Configurations) > 0:
 			report(describeConfigurations(f))
 		}
@@ -32,13 +32,13 @@ func findSourcesDiffer(l *Observation, report func(api.Problem)) {
 		report(l.explainByLabel(api.Problem{
 			Subject: SubjectOf(group, ""),
 			Text: fmt.Sprintf("The sources of %s are not replicas of each other, and the samples of %s are discarded, because the "+
-				"group is pinned or has fill: false", GroupText(group), someNames(names)),
-			Action: strangersAdvice,
+				"group is pinned or has fill: false", GroupText(group), abbreviatedList(names)),
+			Action: unrelatedSourcesAdvice,
 		}, group))
 	}
 }
 
-const strangersAdvice = "Give each server, shard or site its own group, with highlander_group in the URL. If they are a pair, " +
+const unrelatedSourcesAdvice = "Give each server, shard or site its own group, with highlander_group in the URL. If they are a pair, " +
 	"configure the label that tells them apart as replica in sources.labels." + queueWarning
 
 // hasUnnamedSenders reports whether several senders without names write to a group.
@@ -54,8 +54,8 @@ func (l *Observation) fillsOf(group fsm.GroupID) *ingest.FillStatus {
 	return &ingest.FillStatus{}
 }
 
-// someNames lists the first names in order, and counts the others.
-func someNames(names []string) string {
+// abbreviatedList lists the first names in order, and counts the others.
+func abbreviatedList(names []string) string {
 	const named = 5
 	names = slices.Sorted(slices.Values(names))
 	if len(names) > named {
@@ -73,17 +73,17 @@ func (l *Observation) hasUnexamined(group fsm.GroupID) bool {
 
 const unexaminedText = "Some samples were discarded unexamined"
 
-func (l *Observation) describeNoReplicas(f *ingest.FillStatus) api.Problem {
+func (l *Observation) describeUnrelatedSources(f *ingest.FillStatus) api.Problem {
 	p := api.Problem{Subject: SubjectOf(f.Group, "")}
 	switch {
 	case len(f.Strangers) > 0 && l.hasUnexamined(f.Group):
 		p.Text = fmt.Sprintf("The sources of %s are not replicas of each other. %s. If they are a pair, the rest is stored twice, "+
 			"and sums are doubled", GroupText(f.Group), unexaminedText)
-		p.Action = strangersAdvice
+		p.Action = unrelatedSourcesAdvice
 	case len(f.Strangers) > 0:
 		p.Text = fmt.Sprintf("The sources of %s are not replicas of each other, so all samples of %s are stored too, with a delay. "+
-			"If they are a pair, samples are stored twice, and sums are doubled", GroupText(f.Group), someNames(f.Strangers))
-		p.Action = strangersAdvice
+			"If they are a pair, samples are stored twice, and sums are doubled", GroupText(f.Group), abbreviatedList(f.Strangers))
+		p.Action = unrelatedSourcesAdvice
 	case f.SharesFewSeries:
 		p.Text = fmt.Sprintf("The sources of %s have almost no series in common, and only the current source's series are stored",
 			GroupText(f.Group))
@@ -125,7 +125,7 @@ func describeConfigurations(f *ingest.FillStatus) api.Problem {
 	return api.Problem{
 		Subject: SubjectOf(f.Group, ""),
 		Text: fmt.Sprintf("The configuration of %s differs from the current source's in %s: %s %s",
-			someNames(standbys), GroupText(f.Group), c.Standby, strings.Join(differences, "; ")),
+			abbreviatedList(standbys), GroupText(f.Group), c.Standby, strings.Join(differences, "; ")),
 		Action: fmt.Sprintf("Reload the Prometheus that has missed a change. Until then the current source's labels, metrics and rules "+
 			"are stored. If %s has the right configuration: %s", text.Name(c.Standby), sourceCommand("promote", f.Group, c.Standby)),
 	}

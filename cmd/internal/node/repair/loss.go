@@ -32,8 +32,8 @@ func (s *survey) recordBatch(b *fsm.Batch) {
 	}
 }
 
-// reach is a destination's progress according to the readable commands after a lost entry.
-type reach struct {
+// progress is a destination's progress according to the readable commands after a lost entry.
+type progress struct {
 	cursor   uint64
 	hasLanes bool
 }
@@ -48,7 +48,7 @@ func (s *survey) recordMove(d *fsm.Destination, move *fsm.CursorMove) {
 	s.reached[d.Name] = r
 }
 
-func (s *survey) recordLane(d *fsm.Destination) { s.reached[d.Name] = reach{hasLanes: true} }
+func (s *survey) recordLane(d *fsm.Destination) { s.reached[d.Name] = progress{hasLanes: true} }
 
 // deliveredTo returns the index up to which a destination had received the log. Lost entries up to that index cost it
 // no samples.

@@ -93,7 +93,7 @@ func (o *Options) build(ctx context.Context) (api.Repair, error) {
 		return api.Repair{}, fmt.Errorf("this node belongs to a cluster, and a repair would create a second cluster: move %s away "+
 			"and start the node empty, with cluster.join; then it gets its data from the others. If no other node has "+
 			"the data, add --force", text.ShellWord(dir))
-	case errIdentity == nil && isWhole(dir, id, old):
+	case errIdentity == nil && isUndamaged(dir, id, old):
 		return api.Repair{}, errors.New("no damage was found; to rebuild the directory anyway, add --force")
 	}
 	o.completeSettings(old)
@@ -116,8 +116,8 @@ func (o *Options) build(ctx context.Context) (api.Repair, error) {
 	return result, err
 }
 
-// isWhole reports whether a node would find no damage in a directory.
-func isWhole(dir string, id cluster.Identity, old *survey) bool {
+// isUndamaged reports whether a node would find no damage in a directory.
+func isUndamaged(dir string, id cluster.Identity, old *survey) bool {
 	report, err := wal.Verify(old.logDir)
 	return err == nil && len(report.Problems) == 0 && len(old.lost) == 0 && old.last > 0 && old.last >= old.snapshot &&
 		cluster.CheckVote(dir, id, old.lastTerm) == nil

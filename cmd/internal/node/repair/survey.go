@@ -32,10 +32,10 @@ type survey struct {
 	exactTo  uint64               // the last index at which state was exact, once isExact is false
 	// destinations have their cursors as of the last moment at which state was exact.
 	destinations map[string]*fsm.Destination
-	reached      map[string]reach // by destination, from the cursor commands after that moment
-	notAccepted  map[uint64]bool  // indexes of batches
-	tenants      map[string]bool  // of the accepted batches
-	level        uint64           // the feature level of the cluster, or the least that its batches need
+	reached      map[string]progress // by destination, from the cursor commands after that moment
+	notAccepted  map[uint64]bool     // indexes of batches
+	tenants      map[string]bool     // of the accepted batches
+	level        uint64              // the feature level of the cluster, or the least that its batches need
 	retention    fsm.Retention
 	lost         []gap
 	newest       samplePeriod // of the last accepted batch so far
@@ -52,7 +52,7 @@ func readDir(ctx context.Context, dir string) (*survey, error) {
 	s := &survey{
 		logDir: filepath.Join(dir, "wal"), nodes: cluster.NodesOf(meta.Configuration), snapshot: meta.Index,
 		lastTerm: meta.Term, isExact: true, notAccepted: map[uint64]bool{}, tenants: map[string]bool{},
-		reached: map[string]reach{},
+		reached: map[string]progress{},
 	}
 	s.state = fsm.New(fsm.Options{Fatal: func(err error) { s.failure = err }})
 	if s.snapshot > 0 {

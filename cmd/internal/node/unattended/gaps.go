@@ -45,8 +45,8 @@ func (f *Facts) Gaps() api.GapList {
 	return list
 }
 
-// lacks reports whether the destination should have had the samples of a gap.
-func (s *storageFacts) lacks(g *api.Gap) bool {
+// isAffectedBy reports whether the destination should have had the samples of a gap.
+func (s *storageFacts) isAffectedBy(g *api.Gap) bool {
 	if g.Destination != "" {
 		return g.Destination == s.name
 	}
@@ -69,7 +69,7 @@ func (s *storageFacts) judgeGap(g *api.Gap) (_ *api.GapRefill, isDue bool) {
 	r.Reason, r.Failure = reasonOf(past)
 	isExpired := s.Now.Sub(g.To) > gapAgeMax
 	switch {
-	case !g.IsOwnFault(), !s.lacks(g), past.Gap == 0 && (isExpired || g.State != api.GapOpen):
+	case !g.IsOwnFault(), !s.isAffectedBy(g), past.Gap == 0 && (isExpired || g.State != api.GapOpen):
 		return nil, false
 	case g.State != api.GapOpen:
 	case past.Count >= attemptsMax, r.Reason == api.RefillOldLabels, r.Reason == api.RefillOutsideWindow:

@@ -12,7 +12,7 @@ type pause struct {
 	began  time.Time
 }
 
-func (p pause) isOver() bool { return time.Since(p.began) >= p.length-lookEvery/2 }
+func (p pause) isOver() bool { return time.Since(p.began) >= p.length-checkEvery/2 }
 
 func (p pause) next(first, longest time.Duration) pause {
 	return pause{min(max(2*p.length, first), longest), time.Now()}

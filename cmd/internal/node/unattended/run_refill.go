@@ -19,7 +19,7 @@ func (w *worker) refillGaps(ctx context.Context) error {
 	}
 	for _, g := range s.listGaps().Gaps {
 		if refill, _ := s.judgeGap(&g); refill == nil || g.State != api.GapOpen {
-			delete(w.pace.gaps, g.ID)
+			delete(w.backoff.gaps, g.ID)
 			continue
 		}
 		if err := w.refillIfDue(ctx, g.ID); err != nil {
@@ -39,7 +39,7 @@ func (w *worker) refillIfDue(ctx context.Context, id uint64) error {
 		return nil
 	}
 	refill, isDue := s.judgeGap(&gaps[i])
-	if isDue && w.pace.gaps[id].isOver() {
+	if isDue && w.backoff.gaps[id].isOver() {
 		return w.refill(ctx, &gaps[i], s.attempts[id])
 	}
 	if refill != nil && s.attempts[id].Gap == 0 { // so that it counts as given up if it waits for a whole day
@@ -80,7 +80,7 @@ func (w *worker) runRefill(ctx context.Context, g *api.Gap, maySend bool) (api.A
 
 func (w *worker) endRefill(ctx context.Context, g *api.Gap, past fsm.GapAttempts, attempt api.Attempt) error {
 	if isWaiting(attempt.Reason) {
-		w.pace.gaps[g.ID] = w.pace.gaps[g.ID].next(lookEvery, pauseMax)
+		w.backoff.gaps[g.ID] = w.backoff.gaps[g.ID].next(checkEvery, pauseMax)
 	}
 	record := w.storage().end(g, past, attempt)
 	past.Time = record.Time

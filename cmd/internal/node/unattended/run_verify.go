@@ -10,8 +10,8 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// lookPauseMax is the longest pause between two rechecks of findings that stay open.
-const lookPauseMax = 6 * time.Hour
+// recheckPauseMax is the longest pause between two rechecks of findings that stay open.
+const recheckPauseMax = 6 * time.Hour
 
 // verify starts the scheduled run if it is due, and otherwise rechecks open findings.
 func (w *worker) verify(ctx context.Context) error {
@@ -22,45 +22,45 @@ func (w *worker) verify(ctx context.Context) error {
 	name := w.destination
 	p := proof.Load(f.State, name)
 	due, isDue := p.Due(f.Now, f.knownPeriod(w.destination), f.Every(name))
-	if !isDue || !w.pace.verify.isOver() {
-		return w.lookAgain(ctx, f, p)
+	if !isDue || !w.backoff.verify.isOver() {
+		return w.recheckFindings(ctx, f, p)
 	}
 	err := w.runVerify(ctx, f, due, nil)
 	after := f.State.Proof(name)
 	if after.Last.IsFinished() && after.AwaitedTo <= after.CheckedTo {
-		w.pace.verify = pause{}
+		w.backoff.verify = pause{}
 	} else {
-		w.pace.verify = w.pace.verify.next(min(f.Every(name), retryAfter), pauseMax)
+		w.backoff.verify = w.backoff.verify.next(min(f.Every(name), retryAfter), pauseMax)
 	}
 	return err
 }
 
-// lookAgain rechecks one part of the open findings, taking the parts in turn. A replay or a late shard may have
+// recheckFindings rechecks one part of the open findings, taking the parts in turn. A replay or a late shard may have
 // delivered the missing samples in the meantime.
-func (w *worker) lookAgain(ctx context.Context, f *Facts, p *proof.Proof) error {
+func (w *worker) recheckFindings(ctx context.Context, f *Facts, p *proof.Proof) error {
 	looks := p.Looks(f.knownPeriod(w.destination))
 	if len(looks) == 0 || f.State.FeatureLevel() < fsm.Level8 {
-		w.pace.looks = looking{}
+		w.backoff.rechecks = recheckState{}
 		return nil
 	}
-	l, open := &w.pace.looks, p.Open()
+	l, open := &w.backoff.rechecks, p.Open()
 	if newest := open[len(open)-1].From; newest > l.newest {
-		*l = looking{newest: newest, pause: pause{retryAfter, time.Now()}}
+		*l = recheckState{newest: newest, pause: pause{retryAfter, time.Now()}}
 	}
 	if !l.isOver() {
 		return nil
 	}
 	look := looks[l.turn%len(looks)]
 	err := w.runVerify(ctx, f, look.Period, proof.Flags(look.FoundBy))
-	if hasMended := len(proof.Load(f.State, p.Destination).Looks(f.knownPeriod(w.destination))) < len(looks); !hasMended {
+	if hasResolved := len(proof.Load(f.State, p.Destination).Looks(f.knownPeriod(w.destination))) < len(looks); !hasResolved {
 		l.turn++
-		l.pause = l.next(retryAfter, lookPauseMax)
+		l.pause = l.next(retryAfter, recheckPauseMax)
 	}
 	return err
 }
 
-// looking tracks the progress of rechecking open findings.
-type looking struct {
+// recheckState tracks the progress of rechecking open findings.
+type recheckState struct {
 	pause
 	turn   int
 	newest int64 // the start of the newest finding; a newer finding restarts the rechecks

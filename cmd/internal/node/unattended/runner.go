@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	lookEvery = time.Minute
+	checkEvery = time.Minute
 	// watchEvery is how often the configuration is checked for a reload that cancels the running command.
 	watchEvery = 100 * time.Millisecond
 	// runMax is the deadline of one command.
@@ -46,7 +46,7 @@ func (r *Runner) RunOnLeader(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	workers := map[string]*worker{}
-	for range loop.Ticks(ctx, lookEvery) {
+	for range loop.Ticks(ctx, checkEvery) {
 		for _, name := range r.Facts().queryable() {
 			if workers[name] == nil {
 				workers[name] = &worker{Runner: r, destination: name}
@@ -65,28 +65,28 @@ type worker struct {
 	*Runner
 	destination string
 	isBusy      atomic.Bool
-	pace        pace
+	backoff     backoff
 }
 
-// pace holds a worker's backoff state. It is reset when the leader or the verify configuration changes.
-type pace struct {
-	section config.Verify
-	gaps    map[uint64]pause
-	verify  pause
-	looks   looking
+// backoff holds a worker's backoff state. It is reset when the leader or the verify configuration changes.
+type backoff struct {
+	section  config.Verify
+	gaps     map[uint64]pause
+	verify   pause
+	rechecks recheckState
 }
 
 var errReloaded = errors.New("the verify configuration has changed")
 
 func (w *worker) isReloaded() bool {
-	return !reflect.DeepEqual(w.pace.section, w.Config().VerifyOf(w.destination))
+	return !reflect.DeepEqual(w.backoff.section, w.Config().VerifyOf(w.destination))
 }
 
 // runDueWork refills gaps first, so that verify finds them closed.
 func (w *worker) runDueWork(ctx context.Context) {
 	defer w.isBusy.Store(false)
-	if w.pace.gaps == nil || w.isReloaded() {
-		w.pace = pace{section: w.Config().VerifyOf(w.destination), gaps: map[uint64]pause{}}
+	if w.backoff.gaps == nil || w.isReloaded() {
+		w.backoff = backoff{section: w.Config().VerifyOf(w.destination), gaps: map[uint64]pause{}}
 	}
 	switch err := errors.Join(w.refillGaps(ctx), w.verify(ctx)); {
 	case errors.Is(err, errReloaded):

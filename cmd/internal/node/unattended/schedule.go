@@ -34,7 +34,7 @@ func (f *Facts) mayVerify(name string) bool {
 		return false
 	}
 	last := f.State.Verification(name).Last
-	return last.IsFinished() || !f.isWithin(min(f.Every(name), retryAfter)-lookEvery/2, last.Time)
+	return last.IsFinished() || !f.isWithin(min(f.Every(name), retryAfter)-checkEvery/2, last.Time)
 }
 
 // knownPeriod returns the period whose samples passed through this cluster and should be in the storage by now.
@@ -52,7 +52,7 @@ func (f *Facts) Verifications() (list []api.Verification) {
 		described := v.Describe()
 		switch every := f.Every(name); {
 		case every > 0:
-			firstDue := f.Started.Add(2*arrivalTime + lookEvery).UnixMilli()
+			firstDue := f.Started.Add(2*arrivalTime + checkEvery).UnixMilli()
 			described.EverySeconds = every.Seconds()
 			described.IsOverdue = f.Now.Sub(time.UnixMilli(cmp.Or(v.CheckedAt, firstDue))) > 2*every
 		case v.Last.Time == 0:

@@ -112,7 +112,7 @@ func (r *Recorder) Update(ctx context.Context) {
 		}
 		isFailing := s.Configured && (s.State == egress.Retrying || s.State == egress.Blocked)
 		if isFailing && !s.Since.IsZero() && now.Sub(s.Since) >= outageAfter {
-			o.failure = &fsm.Outage{From: s.Since.UnixMilli(), Cause: shorten(s.Error)}
+			o.failure = &fsm.Outage{From: s.Since.UnixMilli(), Cause: truncateCause(s.Error)}
 		}
 		// A new leader reports a destination as up before it has tried it, so Up alone does not end an outage.
 		o.isOver = !isFailing && (s.State != egress.Up || o.sentBytes > 0 && !s.IsUntried || d.Backlog.Entries == 0)
@@ -127,7 +127,7 @@ func (r *Recorder) Update(ctx context.Context) {
 	r.records = records
 }
 
-func shorten(cause string) string {
+func truncateCause(cause string) string {
 	if len(cause) > fsm.CauseBytesMax {
 		cause = cause[:fsm.CauseBytesMax-len("…")] + "…"
 	}

@@ -150,7 +150,7 @@ func (d *pageData) flowNodes() (parts []flowPart) {
 			if p.Kind == "leader_overloaded" { // its subject is the group that is affected
 				return n.ID == d.Cluster.Leader
 			}
-			return p.Subject == n.ID && !isAboutDelivery(p) && !isOfSources(p)
+			return p.Subject == n.ID && !isAboutDelivery(p) && !isAboutSources(p)
 		}
 		part := flowPart{Name: n.ID, Note: "follower", Level: d.worstProblem(isAbout)}
 		switch {
@@ -219,7 +219,7 @@ func isAboutDelivery(p *api.Problem) bool {
 	return slices.Contains([]string{"destination", "samples", "series", "tenant", "window", "regrouping", "verify"}, kind)
 }
 
-func isOfSources(p *api.Problem) bool {
+func isAboutSources(p *api.Problem) bool {
 	kind, _, _ := strings.Cut(p.Kind, "_")
 	return slices.Contains([]string{"source", "sources", "group", "standby", "path", "paths"}, kind) ||
 		p.Kind == "leader_overloaded"

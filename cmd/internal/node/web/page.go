@@ -241,7 +241,7 @@ func isAboutGroup(p *api.Problem, g *api.GroupStatus) bool {
 		return p.Subject == problems.GroupText(g.ID()) || p.Subject == "tenant "+g.Tenant
 	}
 	name := problems.SubjectOf(g.ID(), "")
-	isGroups := isOfSources(p) || p.Kind == "clock_differs"
+	isGroups := isAboutSources(p) || p.Kind == "clock_differs"
 	return isGroups && (p.Subject == name || strings.HasPrefix(p.Subject, name+"/"))
 }
 

@@ -66,8 +66,8 @@ var writePaths = []string{"/api/v1/write", "/api/v1/push", "/api/prom/push", "/a
 const (
 	// readersMax bounds how many status documents and scrapes are served at once. Each answer may have megabytes.
 	readersMax = 32
-	// readersOfOne bounds how many of them one client address may request at once.
-	readersOfOne = 8
+	// readersPerClientMax bounds how many of them one client address may request at once.
+	readersPerClientMax = 8
 )
 
 // adviseOnVminsertPath answers a sender that has kept the path of a VictoriaMetrics cluster, which names an account.
@@ -91,7 +91,7 @@ func (h *webHandler) routes() http.Handler {
 		"GET /api/v1/destination/history": uptime.Handler(h.deps.State, h.deps.Now),
 		"GET /metrics":                    promhttp.HandlerFor(metrics, promhttp.HandlerOpts{Registry: h.deps.Registry}),
 	} {
-		mux.Handle(pattern, port.LimitRequests(readersMax, readersOfOne, port.BuildOneAtATime(handler)))
+		mux.Handle(pattern, port.LimitRequests(readersMax, readersPerClientMax, port.BuildOneAtATime(handler)))
 	}
 	mux.HandleFunc("GET /runbook", serveRunbook)
 	mux.HandleFunc("POST /insert/", adviseOnVminsertPath)
