@@ -19,14 +19,14 @@ const packagedConfig = "/etc/highlander/highlander.yml"
 func doctorCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name: "doctor", ArgsUsage: "[FILE]", Usage: "check configuration, nodes, clocks and destinations",
-		Description: "FILE is a configuration file; without it, that of the node that runs here. Each destination is sent two samples of\n" +
-			"the series highlander_doctor: one of now, and one as old as its out_of_order_time_window, or else two hours.\n" +
-			"While older samples are still to come, it is sent only one sample of their age. If no node can tell, it is sent\n" +
-			"a request without samples.\n" +
+		Description: "FILE is a configuration file, by default the local node's. The command sends each destination two samples of the\n" +
+			"series highlander_doctor: a current one, and one about as old as its out_of_order_time_window, or else two hours\n" +
+			"old. While old samples are waiting for delivery, it sends only one sample of their age. If no node can tell\n" +
+			"whether samples are waiting, it sends a request without samples.\n" +
 			"The exit status is 1 if something is wrong.",
 		Flags: adminFlags(
-			&cli.StringFlag{Name: "tenant", Usage: "`TENANT` whose samples the destinations are sent (X-Scope-OrgID)"},
-			&cli.BoolFlag{Name: "write-samples", Usage: "send samples without a node to ask; a storage may then refuse older ones"},
+			&cli.StringFlag{Name: "tenant", Usage: "`TENANT` the tenant of the test samples (X-Scope-OrgID)"},
+			&cli.BoolFlag{Name: "write-samples", Usage: "send test samples even if the backlog is unknown; a storage may then refuse older samples"},
 		),
 		Action: p.action(runDoctor),
 	}

@@ -101,7 +101,7 @@ func TestDoctor(t *testing.T) {
 		{"{name: lts, url: " + young.URL + push + "}", exitDone, []string{"! lts accepts samples, but none that are 2h old: HTTP 400: out of bounds", "out_of_order_time_window"}},
 		{"{name: lts, url: " + closed.URL + push + "}", exitFailed, []string{"✗ lts is unreachable or refuses writes: HTTP 401: no org id"}},
 		{"{name: lts, url: " + highlander.URL + push + "}", exitFailed, []string{"✗ lts is highlander itself"}},
-		{"{name: lts, url: " + late.URL + push + "}", exitDone, []string{"! the clock of lts and that of this machine are 5m apart"}},
+		{"{name: lts, url: " + late.URL + push + "}", exitDone, []string{"! the clocks of lts and this machine are 5m apart"}},
 		{"{name: lts, urll: x}", exitFailed, []string{"✗ " + file + `:1: unknown key "remote_write[0].urll"`}},
 		{"{name: lts, url: " + good.URL + push + "}]\ncluster: {join: [" + other.Addr().String() + ", " + gone.Addr().String() + ", '127.0.0.1:6746']}\nsources: {labels: []}\n#", exitFailed,
 			[]string{"✓ node " + other.Addr().String() + " is reachable", "✗ node " + gone.Addr().String() + " is unreachable: "}},

@@ -39,8 +39,8 @@ func (d *doctor) checkDestinations(tenant string) {
 		case isHighlander: // a sample would make the doctor one of its sources
 			d.probeWithoutSamples(r, tenant, Finding{Fine, " is another highlander, and accepts requests; run doctor there too", ""})
 		case !d.mayWrite:
-			d.probeWithoutSamples(r, tenant, Finding{api.Warning, " accepts requests; no sample was sent, because no node says which ones wait",
-				"A new sample can make a storage refuse older ones. Run doctor on a running node, or, if none wait, add --write-samples."})
+			d.probeWithoutSamples(r, tenant, Finding{api.Warning, " accepts requests; no sample was sent, because the backlog is unknown",
+				"A new sample can make a storage refuse older ones. Run doctor on a running node, or add --write-samples if there is no backlog."})
 		case d.backlogAge >= oldBacklog:
 			d.probeForBacklog(r, tenant)
 		default:
@@ -70,14 +70,14 @@ func (d *doctor) probeWithoutSamples(r *config.RemoteWrite, tenant string, succe
 func (d *doctor) probeForBacklog(r *config.RemoteWrite, tenant string) {
 	switch tooOld, err := d.sendSample(r, tenant, d.backlogAge); {
 	case tooOld:
-		d.addFinding(api.Warning, fmt.Sprintf("%s refuses a sample as old as those that are still to come: %s", r.Name, err), allowOldSamples)
+		d.addFinding(api.Warning, fmt.Sprintf("%s refuses a sample as old as those waiting for delivery: %s", r.Name, err), allowOldSamples)
 	case err != nil:
 		d.reportFailedProbe(r, err)
 	default:
-		d.addFinding(Fine, r.Name+" accepts a sample as old as those that are still to come; newer ones are not tested meanwhile", "")
+		d.addFinding(Fine, r.Name+" accepts a sample as old as those waiting for delivery; newer samples are not tested until then", "")
 		if window := configuredWindow(r); window > 0 {
 			d.addFinding(api.Warning, fmt.Sprintf("the out_of_order_time_window of %s is not confirmed for %s", exactly(window), r.Name),
-				"That needs a new sample, which could make the storage refuse the backlog. Run doctor again when that is delivered.")
+				"That needs a new sample, which could make the storage refuse the backlog. Run doctor again after the backlog is delivered.")
 		}
 	}
 }
@@ -100,8 +100,8 @@ func (d *doctor) probeDestination(r *config.RemoteWrite, tenant string) {
 	case err != nil:
 		d.addFinding(api.Warning, r.Name+" accepts samples, but fails intermittently: "+err.Error(), "")
 	default:
-		d.addFinding(Fine, r.Name+" accepts samples, including old ones; if it responds before it judges them, as vmagent does, "+
-			"its 2xx does not show what is stored", "")
+		d.addFinding(Fine, r.Name+" accepts samples, including old ones; if it acknowledges samples before validating them, "+
+			"as vmagent does, its 2xx does not show what is stored", "")
 	}
 }
 

@@ -50,7 +50,7 @@ const clockMax = 3 * time.Second
 // HTTP response, or zero if there was none.
 func (d *doctor) checkClock(who string, date time.Time) {
 	if off := time.Until(date).Abs(); !date.IsZero() && off > clockMax {
-		d.addFinding(api.Warning, fmt.Sprintf("the clock of %s and that of this machine are %s apart", who, text.Duration(off)),
+		d.addFinding(api.Warning, fmt.Sprintf("the clocks of %s and this machine are %s apart", who, text.Duration(off)),
 			"Synchronize both clocks with an NTP service such as chrony.")
 	}
 }

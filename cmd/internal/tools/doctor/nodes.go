@@ -26,10 +26,10 @@ func (d *doctor) checkNodes() {
 			own = append(own, address)
 		} else if err := d.dialNode(address); errors.Is(err, errCertificate) {
 			d.addFinding(api.Critical, fmt.Sprintf("node %s has %s", address, err),
-				"The CA file of every node must have the CA of every other node's certificate: both, while the CA is being replaced.")
+				"The CA file of every node must contain the CA of every other node. While a CA is being replaced, include both.")
 		} else if errors.Is(err, errHandshake) {
 			d.addFinding(api.Critical, fmt.Sprintf("node %s accepts connections, but %s", address, err),
-				"Compare cluster.tls on both nodes. The log of that node says more.")
+				"Compare cluster.tls on both nodes. See that node's log for details.")
 		} else if err != nil && d.isNoMember(address) {
 			d.addFinding(api.Critical, fmt.Sprintf("node %s is not a member of the cluster, and is unreachable: %s", address, err),
 				"If it was removed, remove it from cluster.join on every node, and reload. If it is a new node, start it.")

@@ -54,8 +54,8 @@ func (d *doctor) probeWindow(r *config.RemoteWrite, tenant string, window time.D
 	if check.ConfirmsAnyAge {
 		d.addFinding(api.Warning,
 			fmt.Sprintf("%s accepts samples, but its out_of_order_time_window of %s is not confirmed: %s", r.Name, exactly(window), provesNothing),
-			"highlander relies on this value alone. Compare it with the storage's own setting: for a vmagent, that of the storage "+
-				"behind it; for Mimir with ingest storage, the tenant's limit; for VictoriaMetrics, its retention.")
+			"highlander relies on this value alone. Compare it with the storage's own setting: for a vmagent, the window of the "+
+				"storage behind it; for Mimir with ingest storage, the tenant's limit; for VictoriaMetrics, its retention.")
 		return
 	}
 	if check.Refusal == "" {
@@ -80,5 +80,5 @@ func (d *doctor) probeWindow(r *config.RemoteWrite, tenant string, window time.D
 	}
 	d.addFinding(severity, fmt.Sprintf("%s accepts %s, but none that are %s old, although out_of_order_time_window is %s: %s",
 		r.Name, accepted, exactly(age), exactly(window), check.Refusal),
-		"Give the storage that window, or write the storage's own value under remote_write.")
+		"Configure that window in the storage, or set out_of_order_time_window to the storage's own value.")
 }
