@@ -17,22 +17,22 @@ import (
 func gapCommand(p *program) *cli.Command {
 	selection := func() []cli.Flag {
 		return []cli.Flag{
-			&cli.StringFlag{Name: "group", Usage: "`NAME` only those of this group"},
-			&cli.StringFlag{Name: "tenant", Usage: "`TENANT` whose group it is (X-Scope-OrgID)"},
-			&cli.StringFlag{Name: "destination", Usage: "`NAME` only those of this destination"},
+			&cli.StringFlag{Name: "group", Usage: "`NAME` only the gaps of this group"},
+			&cli.StringFlag{Name: "tenant", Usage: "`TENANT` the tenant of the group (X-Scope-OrgID)"},
+			&cli.StringFlag{Name: "destination", Usage: "`NAME` only the gaps of this destination"},
 		}
 	}
 	return &cli.Command{
 		Name:  "gap",
-		Usage: "periods that a whole group or destination lacks",
+		Usage: "periods that are missing for a whole group or destination",
 		Subcommands: []*cli.Command{
 			{Name: "list", Aliases: []string{"ls"}, Usage: "all gaps, with their causes",
 				Flags: readFlags(selection()...), Action: p.action(listGaps)},
-			{Name: "acknowledge", ArgsUsage: "[ID]", Usage: "end the problem of one gap, of a group's or destination's, or of all",
-				Description: "The gaps stay listed. Without this command, the problem ends after a day. That of verify's\n" +
-					"findings lasts until they are resolved or acknowledged.",
+			{Name: "acknowledge", ArgsUsage: "[ID]", Usage: "stop reporting gaps as a problem: by ID, --group or --destination, or all",
+				Description: "The gaps stay listed. Without this command, a gap is reported as a problem for a day. The findings of\n" +
+					"verify are reported until they are resolved or acknowledged.",
 				Flags: adminFlags(append(selection(),
-					&cli.BoolFlag{Name: "findings", Usage: "acknowledge the findings of verify, in place of gaps"})...),
+					&cli.BoolFlag{Name: "findings", Usage: "acknowledge the findings of verify instead of gaps"})...),
 				Action: p.action(acknowledgeGaps)},
 		},
 	}
@@ -63,7 +63,7 @@ func listGaps(c *invocation) error {
 	return c.out.print(list, func() {
 		switch {
 		case list.Since.IsZero():
-			c.out.printWrapped("", "", "Gaps are not recorded yet: that needs feature level 5, and so the upgrade of all nodes.")
+			c.out.printWrapped("", "", "Gaps are not recorded yet: that needs feature level 5. Upgrade all nodes.")
 		case all == 0:
 			fmt.Fprintf(c.out, "No gaps since %s UTC, when the recording began.\n", timeText(list.Since))
 		case len(list.Gaps) == 0:
@@ -118,7 +118,7 @@ func (c *invocation) proposeRefill(gaps []api.Gap) {
 	for _, g := range slices.Backward(gaps) {
 		if command := g.RefillCommand(); command != "" && g.State == api.GapOpen {
 			fmt.Fprintln(c.out)
-			c.say("To bring a gap back from the Prometheus servers, run on a node: %s", c.withOwnFile("`"+command+"`"))
+			c.say("To restore a gap from the Prometheus servers, run on a node: %s", c.withOwnFile("`"+command+"`"))
 			if sentence := g.QueryURLText(); sentence != "" {
 				c.say("%s", sentence)
 			}
@@ -162,5 +162,5 @@ func acknowledgeFindings(c *invocation, selected api.GapChange) error {
 	if len(effect.Findings) == 0 {
 		return c.out.printDone(effect, "No finding is open.")
 	}
-	return c.out.printDone(effect, "Acknowledged: %s. That time is not verified.", text.Count(len(effect.Findings), "finding"))
+	return c.out.printDone(effect, "Acknowledged: %s. That time remains unverified.", text.Count(len(effect.Findings), "finding"))
 }

@@ -21,14 +21,15 @@ import (
 
 func refillCommand(p *program) *cli.Command {
 	return &cli.Command{
-		Name: "refill", Usage: "send what the Prometheus servers have and the storage lacks",
-		Description: "Run it on a node. It compares as verify does, and asks. Then it reads all series of the missing periods, and\n" +
-			"hands what fills their holes to the cluster, which delivers it like a backlog. The storage must accept samples\n" +
-			"of that age. After an interruption, run it again: it sends only what is still missing.",
+		Name: "refill", Usage: "restore missing samples from the Prometheus servers to the storage",
+		Description: "Run this command on a node. It compares as verify does, and asks for confirmation. It then reads all series of the\n" +
+			"missing periods, and passes the missing samples to the cluster, which delivers them like a backlog. The storage must\n" +
+			"accept samples of that age. After an interruption, run the command again: it sends only what is still missing.",
 		Flags: adminFlags(append(comparisonFlags(), yesFlag(), wideFlag(),
-			&cli.StringFlag{Name: "gap", Usage: "`ID` refill this gap of \"highlander gap list\", in place of --since and --until"},
+			&cli.StringFlag{Name: "gap", Usage: "`ID` refill this gap of \"highlander gap list\", instead of --since and --until"},
 			&cli.BoolFlag{Name: "only-matching", Usage: "send only the series of --match, and close no gap"},
-			&cli.BoolFlag{Name: "rules-unchanged", Usage: "also send the series that the storage never had or lacks beside a gap, and those pushed to a standby"},
+			&cli.BoolFlag{Name: "rules-unchanged",
+				Usage: "also send series that were never stored, are missing next to a gap, or were pushed to a standby"},
 			&cli.BoolFlag{Name: "send-nothing", Hidden: true, Usage: "with --unattended: close the gap only if it is complete"},
 		)...),
 		Action: p.action(refillStorage),
@@ -92,7 +93,7 @@ func (r *refilling) aimAtGap() error {
 	}
 	gap := &list.Gaps[i]
 	if !gap.Concerns(api.GapChange{Destination: r.destination}) {
-		return fmt.Errorf("gap %d is one of %s, and not of %s", r.gap, text.Name(gap.Destination), text.Name(r.destination))
+		return fmt.Errorf("gap %d belongs to destination %s, not to %s", r.gap, text.Name(gap.Destination), text.Name(r.destination))
 	}
 	r.destination = cmp.Or(gap.Destination, r.destination)
 	if gap.Group != "" {
@@ -109,7 +110,7 @@ func (r *refilling) aimAtGap() error {
 	case r.period.From == 0:
 		return fmt.Errorf("it is not known when gap %d began: add --since", r.gap)
 	case !r.period.Overlaps(around):
-		return fmt.Errorf("--since and --until leave nothing of gap %d, which is %s", r.gap, gap.PeriodText())
+		return fmt.Errorf("--since and --until exclude all of gap %d, which is %s", r.gap, gap.PeriodText())
 	}
 	return nil
 }
@@ -145,7 +146,7 @@ func (r *refilling) run() (err error) {
 		err = errors.New("interrupted")
 	}
 	if err != nil && r.result.Samples > 0 {
-		return fmt.Errorf("%w\nthe cluster has taken %s; to go on, run the same command again", err, text.Count(r.result.Samples, "sample"))
+		return fmt.Errorf("%w\nthe cluster has accepted %s; to continue, run the same command again", err, text.Count(r.result.Samples, "sample"))
 	}
 	return err
 }
@@ -192,7 +193,7 @@ func (r *refilling) confirmPlans(plans []*verify.Plan) error {
 	}
 	amount := "about " + text.Count(estimate, "sample")
 	if estimate == 0 {
-		amount = "what the storage lacks of the cluster's gaps"
+		amount = "any samples that are missing in the listed gaps"
 	}
 	return r.confirm("This reads %s of %s (%s in all), and sends %s to %s.%s", series, text.Count(periods, "period"),
 		text.Duration(length), amount, r.destination, remark)
@@ -211,11 +212,11 @@ func (r *refilling) printResult() {
 			"none while a standby catches up.")
 	}
 	if result.Absent > 0 {
-		r.say("Did not send %s of series that the storage never had, such as %s: the rules seem to have changed since. If "+
-			"they have not, add --rules-unchanged.", text.Count(result.Absent, "sample"), result.AbsentExample)
+		r.say("Did not send %s of series that the storage never had, such as %s: the relabelling rules seem to have "+
+			"changed. If they have not, add --rules-unchanged.", text.Count(result.Absent, "sample"), result.AbsentExample)
 	}
 	if result.LeftOut > 0 {
-		r.say("Left out %s of series that the storage lacks beside the gap too, such as %s. If you want them, add --rules-unchanged.",
+		r.say("Left out %s of series that are also missing next to the gap, such as %s. If you want them, add --rules-unchanged.",
 			text.Count(result.LeftOut, "sample"), result.LeftOutExample)
 	}
 	if result.UnderOtherLabels > 0 {
@@ -225,15 +226,15 @@ func (r *refilling) printResult() {
 	fmt.Fprintln(r.out)
 	r.printReport(result.After)
 	if result.CutsGap {
-		r.say("A gap reaches beyond --since or --until, so its rest stays in the cluster's list.")
+		r.say("A gap extends beyond --since or --until, so the rest of it stays listed.")
 	} else if result.ClosedGaps > 0 && len(result.PartlyRead) == 0 {
-		r.say("Gaps are closed where they are complete now. A period in which no server has scraped stays open until " +
-			"`highlander gap acknowledge`.")
+		r.say("Closed the parts of gaps that are now complete. A period in which no server has scraped stays open until " +
+			"you run `highlander gap acknowledge`.")
 	}
 	for i := range result.PassedOn {
 		g := &result.PassedOn[i]
-		r.say("%s", strings.TrimSpace(fmt.Sprintf("%s still lacks that period. To refill it there, run %s. %s", text.Name(g.Destination),
-			r.withOwnFile("`"+g.RefillCommand()+"`"), g.QueryURLText())))
+		r.say("%s", strings.TrimSpace(fmt.Sprintf("That period is still missing from %s. To refill it there, run %s. %s",
+			text.Name(g.Destination), r.withOwnFile("`"+g.RefillCommand()+"`"), g.QueryURLText())))
 	}
 	for _, sentence := range result.PartlyRead {
 		r.say("%s", sentence)
@@ -241,8 +242,8 @@ func (r *refilling) printResult() {
 	isMissing := func(g *verify.GroupReport) bool { return g.MissingEstimate > 0 }
 	switch {
 	case slices.ContainsFunc(result.After.Groups, isMissing):
-		r.say("The storage does not show all that it has confirmed. Check that --query-url reads what %s writes, and the "+
-			"storage's retention, deduplication and log.", r.destination)
+		r.say("The storage does not return all samples that it has confirmed. Check that --query-url points to the storage "+
+			"of %s, and check that storage's retention, deduplication and log.", r.destination)
 	case result.After.Result != verify.Complete || result.Result == verify.Complete:
 		r.printAdvice(result.After, "")
 	default:

@@ -21,10 +21,10 @@ import (
 func verifyCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name: "verify", Usage: "check that the storage has what the Prometheus servers have",
-		Description: "It sends nothing, and needs no node, so it can judge any route from the servers to a storage. If the flags name a\n" +
-			"node, it also applies the destination's relabelling, and tells the backlog from what is missing. The exit status\n" +
-			"is 0 only if the storage is complete. Without --prometheus and --query-url, it takes them from the node's\n" +
-			"configuration. --destination chooses among several storages.\n" +
+		Description: "This command writes nothing to the storage and needs no node, so it can check any route from the servers to a\n" +
+			"storage. If the flags name a node, it also applies the destination's relabelling, and does not report the backlog\n" +
+			"as missing. --prometheus and --query-url default to the node's configuration, and --destination chooses among\n" +
+			"several storages. The exit status is 0 only if the storage is complete.\n" +
 			"\n" +
 			"    highlander verify --prometheus http://a:9090 --prometheus http://b:9090 --query-url http://lts:8428",
 		Flags: readFlags(comparisonFlags()...), Action: p.action(verifyStorage),
@@ -36,18 +36,20 @@ func comparisonFlags() []cli.Flag {
 	const httpConfig = "`FILE` basic_auth, authorization, sigv4, tls_config and the like, as in Prometheus' configuration, for "
 	return []cli.Flag{
 		&cli.StringSliceFlag{Name: "prometheus", Usage: "`URL` a Prometheus server; repeat it for each replica"},
-		&cli.StringFlag{Name: "query-url", Usage: "`URL` the storage's query API, as Grafana has it"},
-		&cli.StringFlag{Name: "since", Value: "24h", Usage: "`TIME` where to begin: an age, or a date such as 2026-03-01T08:00 in UTC"},
-		&cli.StringFlag{Name: "until", Value: "2m", Usage: "`TIME` where to end"},
-		&cli.StringSliceFlag{Name: "match", Usage: "`SELECTOR` check all series that match (default: every up, and every metric of every job)"},
-		&cli.StringSliceFlag{Name: "ignore", Usage: "`SELECTOR` neither check nor send the series that match, beside those of verify.ignore"},
+		&cli.StringFlag{Name: "query-url", Usage: "`URL` the storage's query API: the URL that Grafana uses"},
+		&cli.StringFlag{Name: "since", Value: "24h", Usage: "`TIME` start of the period: an age, or a date such as 2026-03-01T08:00 in UTC"},
+		&cli.StringFlag{Name: "until", Value: "2m", Usage: "`TIME` end of the period"},
+		&cli.StringSliceFlag{Name: "match",
+			Usage: "`SELECTOR` check all series that match (default: every up series, and at least one series of each metric of each job)"},
+		&cli.StringSliceFlag{Name: "ignore", Usage: "`SELECTOR` neither check nor send the series that match, in addition to verify.ignore"},
 		&cli.StringFlag{Name: "remote-write", Usage: "`NAME` the servers' entry of remote_write: its name, its number or a part of its URL"},
-		&cli.StringSliceFlag{Name: "replica-label", Usage: "`NAME` a label that is removed on the way, beside the usual ones and the node's"},
+		&cli.StringSliceFlag{Name: "replica-label",
+			Usage: "`NAME` a label that is removed before the storage, in addition to the usual or configured replica labels"},
 		&cli.StringFlag{Name: "tenant", Usage: "`NAME` the tenant for queries (default: the one that the samples are written with)"},
 		&cli.StringFlag{Name: "destination", Usage: "`NAME` the node's destination that writes to the storage, if it has several"},
 		&cli.StringFlag{Name: "prometheus.http-config", Usage: httpConfig + "the servers"},
 		&cli.StringFlag{Name: "query.http-config", Usage: httpConfig + "the storage"},
-		&cli.IntFlag{Name: "reads", Value: 1, Usage: "`N` how many reads from the servers may run at once"},
+		&cli.IntFlag{Name: "reads", Value: 1, Usage: "`N` how many reads from the servers may run concurrently"},
 		&cli.BoolFlag{Name: "unattended", Hidden: true, Usage: "the leader has started this run"},
 	}
 }

@@ -47,7 +47,7 @@ func (r *comparison) chooseDestination(known []string, c *config.Config) (config
 		return config.Verify{}, errors.New("the node has no destination")
 	}
 	if !slices.Contains(known, r.destination) {
-		return config.Verify{}, fmt.Errorf("which destination writes to the storage? Give --destination one of %s", text.Names(known))
+		return config.Verify{}, fmt.Errorf("which destination writes to the storage? Set --destination to one of %s", text.Names(known))
 	}
 	if own := c.VerifyOf(r.destination); own.QueryURL != "" {
 		return own, nil

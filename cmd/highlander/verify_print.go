@@ -24,19 +24,19 @@ var kindTexts = map[compare.Kind]string{
 
 	compare.MissingUnderOtherLabels: "missing, old labels",
 
-	compare.StandbyRules:  "of a standby's alerts and rules",
+	compare.StandbyRules:  "of a standby's alerts and recording rules",
 	compare.StandbySeries: "of series that only a standby had",
 	compare.Renamed:       "of targets that a standby labels differently",
 	compare.Buckets:       "of buckets that the servers name differently",
 	compare.FailedScrape:  "from scrapes that failed for only one server",
 	compare.TargetEdge:    "from just when a target began, ended or failed",
 	compare.OtherValues:   "of targets whose counters differ between the servers",
-	compare.OtherLabels:   "that are stored under the labels that they had then",
+	compare.OtherLabels:   "that are stored under their earlier labels",
 	compare.Deduplicated:  "that the storage's deduplication has thinned out",
-	compare.LeftOut:       "in and around a gap, of series that the storage lacks beside it too (--rules-unchanged sends them)",
+	compare.LeftOut:       "in and around a gap, of series that are also missing next to it (--rules-unchanged sends them)",
 	compare.JustScraped:   "with old timestamps that were scraped just now",
-	compare.Unrelated:     "from before the period that was asked for, which verify may report as missing",
-	compare.Repeated:      "that the storage shows more than once, with one time and value",
+	compare.Unrelated:     "from before the requested period, which verify may report as missing",
+	compare.Repeated:      "that the storage returns more than once, with the same timestamp and value",
 }
 
 // say prints a wrapped paragraph. It escapes unprintable characters, because the text may contain names from the
@@ -56,7 +56,7 @@ func (r *comparison) printReport(report *verify.Report) {
 			r.say("%s", note)
 		}
 		if len(g.Differences) > 0 {
-			fmt.Fprintln(r.out, "\nDifferences that are no fault, and are not refilled:")
+			fmt.Fprintln(r.out, "\nDifferences that are not errors, and are not refilled:")
 		}
 		for _, d := range g.Differences {
 			line := fmt.Sprintf("%s %s, such as %s", text.Count(d.Samples, "sample"), kindTexts[d.Kind], shortSeries(d))
@@ -88,9 +88,9 @@ func describeServers(g *verify.GroupReport) string {
 func (r *comparison) describeChecked(report *verify.Report, g *verify.GroupReport) (sentences string) {
 	checked := g.Checked
 	others := fmt.Sprintf("%s of %s", text.Count(checked.OtherSamples, "sample"), text.Count(checked.Instances, "instance"))
-	ups := fmt.Sprintf("Checked every up of %s (%s)", text.Count(checked.Targets, "target"), text.Count(checked.UpSamples, "sample"))
+	ups := fmt.Sprintf("Checked every up series of %s (%s)", text.Count(checked.Targets, "target"), text.Count(checked.UpSamples, "sample"))
 	if checked.Targets == 0 {
-		ups = "Checked no up, because none is sent"
+		ups = "Checked no up series, because none is sent"
 	}
 	switch {
 	case r.IsSet("match"):
@@ -114,11 +114,11 @@ func (r *comparison) notesOn(g *verify.GroupReport) (notes []string) {
 			notes = append(notes, fmt.Sprintf(format, text.Names(names)))
 		}
 	}
-	add(g.EmptyServers, "No scrape of this period is on %s.")
+	add(g.EmptyServers, "Found no scrapes of this period on %s.")
 	add(g.AddedLabels, "The storage adds labels of its own, which were ignored: %s.")
-	add(g.DifferingLabels, "The servers differ in external labels that are not removed: %s. If one names the replica, "+
-		"add --replica-label.")
-	add(g.ReadingServers, "There is a remote_read in %s. Samples that come from this storage that way cannot be verified.")
+	add(g.DifferingLabels, "The servers differ in external labels that are not removed: %s. If one of them identifies "+
+		"the replica, name it with --replica-label.")
+	add(g.ReadingServers, "remote_read is configured on %s. Samples that it reads from this storage cannot be verified.")
 	add(g.ConvertedHistograms, "These histograms are neither checked nor refilled, because a server sends them with "+
 		"convert_nhcb_to_classic: %s.")
 	if g.StoredInstead != "" {
@@ -213,7 +213,7 @@ func (r *comparison) printAdvice(report *verify.Report, refill string) {
 		return found
 	}
 	if has(compare.Waiting) {
-		r.say("The samples in the backlog will still arrive; `highlander status` shows how far it has got.")
+		r.say("The samples in the backlog will still arrive; `highlander status` shows the progress.")
 	}
 	if has(compare.Twice) {
 		r.say("Samples are stored twice where two servers, or two routes, wrote the same series. Sums over time count them twice.")
@@ -232,8 +232,8 @@ func (r *comparison) printAdvice(report *verify.Report, refill string) {
 			"shows its ID.")
 	}
 	if has(compare.Pushed) {
-		r.say("Only a standby has samples that come from no target and from none of its rules, so an application seems to push " +
-			"them. Let it push to every server. Unless they are of a rule that has been removed, refill --rules-unchanged sends them.")
+		r.say("A standby has samples that come from neither a target nor a rule, so an application probably pushes them. Let it " +
+			"push to every server. To send them, run refill --rules-unchanged, unless they come from a rule that has been removed.")
 	}
 	if refill != "" {
 		r.say("The storage is not complete. To send what is missing, run this on a node:")
@@ -247,7 +247,7 @@ func (r *comparison) describeReach(report *verify.Report) string {
 		return "That covers the series that match."
 	}
 	if !report.IsOfEverySeries() {
-		return "That covers every up and every metric of every job, but not every series."
+		return "That covers every up series and every metric of every job, but not every series."
 	}
 	if report.LeavesOut() {
 		return "That covers every series but those left out."
@@ -261,15 +261,15 @@ func (r *comparison) describeReach(report *verify.Report) string {
 	return "That covers every series."
 }
 
-const underOtherLabels = "Samples are missing in or beside a period that is stored under other labels. The servers no longer " +
-	"show those labels, so refill leaves these holes."
+const underOtherLabels = "Samples are missing in or next to a period that is stored under other labels. The servers no longer " +
+	"show those labels, so refill cannot restore these samples."
 
 func (r *comparison) explainAbsent() string {
 	sentences := "A relabelling rule may have dropped the series that are never stored, so refill does not send them. If the " +
 		"storage has refused or lost them instead, run refill with --rules-unchanged. If the storage drops them on purpose, " +
 		"name them with --ignore."
 	if r.destination == "" {
-		sentences += " If a node drops them, name it with --storage.path."
+		sentences += " If a node drops them, name its data directory with --storage.path."
 	}
 	return sentences
 }

@@ -56,7 +56,7 @@ func TestGapOfAnOutageIsClosedByRefill(t *testing.T) {
 	r := newOutage(t, startPrometheusStorage(t))
 	r.waitGapListed()
 	expectOutput(t, r.Nodes[0].Command("gap", "list"), 0, "shop")
-	expectOutput(t, r.run("refill", "--until", "10s"), 0, "The storage is complete.", "Gaps are closed")
+	expectOutput(t, r.run("refill", "--until", "10s"), 0, "The storage is complete.", "Closed the parts of gaps")
 	expect.Equal(t, "the gaps", r.listedGaps(), "closed")
 }
 
@@ -69,7 +69,7 @@ func TestGapStaysOpenUntilAllServersAreRead(t *testing.T) {
 	onlyA := r.Nodes[0].Command("refill", "--prometheus", r.a.url, "--query-url", r.storage.query, "--since", "1h", "--until", "10s")
 	expectOutput(t, onlyA, 0, "The gaps of group shop stay open: it has the sources a and b")
 	expect.Equal(t, "the gaps after one server", r.listedGaps(), "open")
-	expectOutput(t, r.run("refill", "--until", "10s"), 0, "Gaps are closed")
+	expectOutput(t, r.run("refill", "--until", "10s"), 0, "Closed the parts of gaps")
 	expect.Equal(t, "the gaps after both", r.listedGaps(), "closed")
 }
 
@@ -89,14 +89,14 @@ func TestGapStaysOpenUntilTheStorageShowsAllOfIt(t *testing.T) {
 	}
 	r.waitGapListed()
 
-	expectOutput(t, r.run("refill", "--query-url", other.query), 1, "does not show all that it has confirmed")
+	expectOutput(t, r.run("refill", "--query-url", other.query), 1, "does not return all samples that it has confirmed")
 	expect.Equal(t, "the gaps while the storage does not show the samples", r.listedGaps(), "open")
 	r.expectWhole()
 
 	beforeItsEnd := r.timeOf("a", 60+gapScrapes-1).Format(time.RFC3339)
-	expectOutput(t, r.run("refill", "--until", beforeItsEnd), 0, "Sent 0 samples", "reaches beyond")
+	expectOutput(t, r.run("refill", "--until", beforeItsEnd), 0, "Sent 0 samples", "extends beyond")
 	expect.Equal(t, "the gaps while the last scrape is not compared", r.listedGaps(), "open")
 
-	expectOutput(t, r.run("refill"), 0, "Sent 0 samples", "Gaps are closed")
+	expectOutput(t, r.run("refill"), 0, "Sent 0 samples", "Closed the parts of gaps")
 	expect.Equal(t, "the gaps", r.listedGaps(), "closed")
 }

@@ -31,7 +31,7 @@ func TestNewExternalLabelDoublesNothing(t *testing.T) {
 	forEachStorage(t, func(t *testing.T, to storage) {
 		s := newScene(t, to)
 		stored := s.addLabel(always, always)
-		s.expectNothingSent(0, "stored under the labels that they had then")
+		s.expectNothingSent(0, "stored under their earlier labels")
 		s.expectNothingSent(0, "The storage is complete.", "--rules-unchanged")
 		s.waitCount(`{cluster="shop"}`, stored)
 	})
@@ -51,7 +51,7 @@ func TestNewInstanceWithANewExternalLabelDoublesNothing(t *testing.T) {
 		s.lines = nil
 		s.addTarget("app", "host")
 		stored += s.store("a", during(100, scrapes), "region", "north")
-		s.expectNothingSent(0, "stored under the labels that they had then", "--rules-unchanged")
+		s.expectNothingSent(0, "stored under their earlier labels", "--rules-unchanged")
 		s.waitCount(`{cluster="shop"}`, stored)
 	})
 }

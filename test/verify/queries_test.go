@@ -106,7 +106,7 @@ func TestPassingFailuresEndNoRun(t *testing.T) {
 		}
 		return true
 	})
-	expectOutput(t, s.run("verify"), 0, "There is a remote_read", "The storage is complete.")
+	expectOutput(t, s.run("verify"), 0, "remote_read is configured on", "The storage is complete.")
 	expect.Equal(t, fmt.Sprint("whether ", queries.Load(), " queries are few"), queries.Load() < 40, true)
 }
 
@@ -139,7 +139,7 @@ func testTrialBesideSidecars(t *testing.T) {
 	}
 	s.storage.query = startQuerier(t, stores...)
 	s.waitStored(`up{tenant_id=""}`, func(times []float64) bool { return len(times) >= scrapes })
-	s.expectNothingSent(1, "through sidecars, does not count")
+	s.expectNothingSent(1, "through sidecars, do not count")
 
 	s.send(to.write, "a", always, "cluster", "shop")
 	s.store("a", except(60, 100))

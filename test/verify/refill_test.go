@@ -58,12 +58,12 @@ func TestSecondRunSendsNothingTwice(t *testing.T) {
 		return harness.Start(t, name, harness.Binary(t), append([]string{"refill", "--yes", "--storage.path", node.Dir}, r.flags()...)...)
 	}
 	first := refill("first")
-	first.WaitOutput(t, "All is handed over")
+	first.WaitOutput(t, "The cluster has all samples")
 	expect.NoError(t, first.Signal(syscall.SIGINT))
 	first.WaitOutput(t, "run the same command again")
 
 	second := refill("second")
-	second.WaitOutput(t, "An earlier refill is on its way")
+	second.WaitOutput(t, "Waiting for an earlier refill")
 	node.Must("destination", "resume", "lts")
 	expect.Equal(t, "the exit status", expect.Value(second.WaitExit(expect.Patience)), 0)
 	r.expectWhole()

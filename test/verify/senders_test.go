@@ -76,7 +76,7 @@ func TestPushesToTheStandbyAreAFinding(t *testing.T) {
 		s.store("a", always)
 		s.expectVerdict(fmt.Sprint("findings: pushed_to_standby ", 36+18+24))
 		s.expectNothingSent(1, "Let it push to every server")
-		expectOutput(t, s.run("refill", "--rules-unchanged"), 0, "Sent 78 samples", "a standby's alerts and rules")
+		expectOutput(t, s.run("refill", "--rules-unchanged"), 0, "Sent 78 samples", "a standby's alerts and recording rules")
 		s.waitCount(`{job="shop"}`, 4*36)
 	})
 }

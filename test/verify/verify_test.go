@@ -29,7 +29,7 @@ func TestPlantedFaultsAreFound(t *testing.T) {
 		r.plant("app-2", r.timeOf("a", 40), 1)
 		r.expectVerdict("findings: false_reset 1, missing 2, twice 1")
 		r.expectVerdict("findings: twice 1", "--match", `{instance="app-1", __name__=~"work.*"}`, "--since", r.flagAt(60))
-		expectOutput(t, r.run("verify"), 1, "group shop, tenant team", "every up of 3 targets", "stored twice", "false reset",
+		expectOutput(t, r.run("verify"), 1, "group shop, tenant team", "every up series of 3 targets", "stored twice", "false reset",
 			"highlander refill --prometheus "+r.a.url)
 	})
 }

@@ -80,7 +80,7 @@ func newClient(ctx context.Context, e Endpoint) (*client, error) {
 	}
 	c := &client{Endpoint: e, base: base, name: config.RedactURL(base.String()), ownHeaders: map[string]bool{}}
 	if err := c.configure(ctx); err != nil {
-		return nil, c.failAs("had an HTTP configuration that cannot be used", fmt.Errorf("%s %s: %w", e.ConfigFlag, e.ConfigFile, err))
+		return nil, c.failAs("had an unusable HTTP configuration", fmt.Errorf("%s %s: %w", e.ConfigFlag, e.ConfigFile, err))
 	}
 	return c, nil
 }
@@ -278,7 +278,7 @@ func (c *client) explain(err error) error {
 	case errors.Is(err, context.Canceled):
 		return err
 	case errors.As(err, &unknown):
-		return fmt.Errorf("%s has a certificate of an unknown CA: name it under tls_config, in a file for %s", c.name, c.ConfigFlag)
+		return fmt.Errorf("%s has a certificate from an unknown CA: set tls_config.ca_file in a file, and name it with %s", c.name, c.ConfigFlag)
 	case errors.As(err, &failed):
 		return fmt.Errorf("%s is %w: %w; check %s", c.name, errUnreachable, failed.Err, c.URLFlag)
 	case !errors.As(err, &refused):

@@ -29,7 +29,7 @@ func kindOf(err error) string {
 	var failed *url.Error
 	switch {
 	case IsLimit(err):
-		return "refused a query for a limit"
+		return "refused a query because of a limit"
 	case errors.As(err, &refused):
 		return fmt.Sprint("responded with status ", refused.status)
 	case errors.As(err, &certificate):
@@ -41,7 +41,7 @@ func kindOf(err error) string {
 	case errors.As(err, &failed):
 		return "was unreachable"
 	case errors.Is(err, errNoAPI):
-		return "did not respond as Prometheus' API does"
+		return "did not respond like the Prometheus API"
 	}
 	return "sent a partial or damaged response"
 }

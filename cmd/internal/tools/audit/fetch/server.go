@@ -157,7 +157,7 @@ func (s *Server) explain(err error) error {
 	return s.client.explain(err)
 }
 
-var errNoAPI = errors.New("the response is not one of Prometheus' API")
+var errNoAPI = errors.New("the response is not from a Prometheus API")
 
 // getData returns the data of a response of Prometheus' API.
 func getData[T any](ctx context.Context, c *client, path string, query url.Values) (T, error) {
@@ -185,6 +185,6 @@ func errPartial(warnings []string) error {
 	if len(warnings) == 0 {
 		return nil
 	}
-	return fmt.Errorf("the response may be partial, so it proves nothing; try again when this is resolved: %s",
+	return fmt.Errorf("the response may be partial, so it cannot be used; try again when this is resolved: %s",
 		errorText([]byte(strings.Join(warnings, "; "))))
 }

@@ -136,7 +136,7 @@ func (s *Storage) explain(err error) error {
 	case errors.Is(err, errNoAPI), strings.Contains(text, "unsupported path"), strings.Contains(text, "unsupported url"),
 		hasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed):
 		return fmt.Errorf("%s has no query API (%w): %s takes the URL that Grafana uses. It ends in /prometheus for Mimir and "+
-			"Cortex, and in /select/0/prometheus for a VictoriaMetrics cluster; for Thanos it is that of the Querier",
+			"Cortex, and in /select/0/prometheus for a VictoriaMetrics cluster; for Thanos it is the Querier's URL",
 			s.name, err, s.URLFlag)
 	case IsLimit(err):
 		return fmt.Errorf("%s refuses even a query for a few minutes of one series (%w): raise that limit, or choose "+

@@ -41,7 +41,7 @@ func call[Result any](ctx context.Context, c *cluster, request client.Request, r
 	})
 	var failed *client.Error
 	if errors.As(err, &failed) && failed.IsUnknownRoute {
-		return errors.New("the cluster does not take refills yet: upgrade all nodes")
+		return errors.New("the cluster does not support refills yet: upgrade all nodes")
 	}
 	return err
 }
@@ -124,7 +124,7 @@ func (c *cluster) checkWindow(ctx context.Context, tenant string, oldest time.Ti
 	age := c.Now().Sub(oldest)
 	tooOld := func(reason string) error {
 		return stop{api.RefillOutsideWindow, fmt.Errorf("nothing was sent: the oldest missing samples are %s old, and %s\nraise that "+
-			"and run this again, or leave the older samples out with --since", text.Duration(age), reason)}
+			"limit and run this again, or exclude the older samples with --since", text.Duration(age), reason)}
 	}
 	if d.AgeLimitSeconds > 0 && age.Seconds() > d.AgeLimitSeconds {
 		return tooOld(fmt.Sprintf("queue_config.sample_age_limit of %s is %s", c.Destination, text.Seconds(d.AgeLimitSeconds)))
@@ -139,7 +139,7 @@ func (c *cluster) checkWindow(ctx context.Context, tenant string, oldest time.Ti
 	case check.Verdict == api.LateUnconfirmed && d.WindowSeconds != nil && age.Seconds() > *d.WindowSeconds:
 		return tooOld(fmt.Sprintf("out_of_order_time_window of %s is %s", c.Destination, text.Seconds(*d.WindowSeconds)))
 	case check.Verdict != api.LateAccepted && check.Verdict != api.LateUnconfirmed:
-		return stop{api.RefillAwaitsStorage, fmt.Errorf("nothing was sent, because it is not known whether %s takes samples that "+
+		return stop{api.RefillAwaitsStorage, fmt.Errorf("nothing was sent, because it is not known whether %s accepts samples that "+
 			"are %s old: %s", c.Destination, text.Duration(age), text.Printable(check.Detail))}
 	}
 	return nil

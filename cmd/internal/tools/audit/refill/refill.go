@@ -70,7 +70,7 @@ func New(o Options) *Run {
 	return &Run{Options: &o, cluster: c, backlog: verify.Backlog{Destination: o.Destination, ReadStatus: c.readStatus, Now: o.Now, Tick: o.Tick}}
 }
 
-const earlierRefill = "An earlier refill is on its way"
+const earlierRefill = "Waiting for an earlier refill"
 
 // Compare waits for the samples of earlier refills, and verifies the period.
 func (r *Run) Compare(ctx context.Context) error {
@@ -166,7 +166,7 @@ func (r *Run) awaitBacklog(ctx context.Context, plans []*verify.Plan) (verify.Sc
 			return scope, fetch.Pause(ctx, r.ShowingTime)
 		}
 		reason := fmt.Sprintf("Waiting: live samples of these periods may still be on their way to %s; `highlander status` shows "+
-			"how far they have got, and --until leaves them out", r.Destination)
+			"the progress, and --until can exclude them", r.Destination)
 		if err := wait.pause(ctx, reason); err != nil {
 			return scope, err
 		}
@@ -200,7 +200,7 @@ func (r *Run) sendWith(ctx context.Context, plans []*verify.Plan, send verify.Se
 		return err
 	}
 	r.hasSentAll = r.Outcome.Samples > 0
-	if err := r.cluster.awaitDelivery(ctx, "All is handed over"); err != nil {
+	if err := r.cluster.awaitDelivery(ctx, "The cluster has all samples"); err != nil {
 		return err
 	}
 	lost, err := r.cluster.countLost(ctx)
@@ -211,7 +211,7 @@ func (r *Run) sendWith(ctx context.Context, plans []*verify.Plan, send verify.Se
 		return err
 	}
 	if _, isMissing := r.Outcome.After.Span(compare.Missing); isMissing && lost > lostBefore {
-		return fmt.Errorf("meanwhile %s has not stored %s, so no gap was closed; `highlander status` shows why",
+		return fmt.Errorf("during this run, %s has refused or dropped %s, so no gap was closed; `highlander status` shows why",
 			r.Destination, text.Count(lost-lostBefore, "sample"))
 	}
 	if err := r.cluster.errRejected(); err != nil {

@@ -124,7 +124,7 @@ func (r *Run) checkClosed(ctx context.Context, plans []*verify.Plan) error {
 		r.hasSentAll = !isShown
 	}
 	if _, isMissing := r.Outcome.After.Span(compare.Missing); isMissing && r.hasSentAll {
-		return stop{api.RefillNotShown, errors.New("the storage does not show all that it has confirmed")}
+		return stop{api.RefillNotShown, errors.New("the storage does not return all samples that it has confirmed")}
 	}
 	return stop{api.RefillIncomplete, errors.New("a part of the gap stays open")}
 }
@@ -163,7 +163,7 @@ func (r *Run) readGap(ctx context.Context) (*api.Gap, error) {
 	}
 	i := slices.IndexFunc(gaps, func(gap api.Gap) bool { return gap.ID == r.Gap && !gap.IsDismissed() })
 	if i < 0 {
-		return nil, fmt.Errorf("gap %d is not one that the cluster refills by itself", r.Gap)
+		return nil, fmt.Errorf("gap %d is not eligible for an automatic refill", r.Gap)
 	}
 	return &gaps[i], nil
 }

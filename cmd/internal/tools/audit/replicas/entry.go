@@ -20,7 +20,7 @@ import (
 func chooseEntry(s *fetch.Server, o *Options) (*fetch.RemoteWrite, error) {
 	entries := s.Config.RemoteWrite
 	if len(entries) == 0 {
-		return nil, fmt.Errorf("%s has no remote_write, so nothing says what a storage should have of it: leave this server out", s.Name())
+		return nil, fmt.Errorf("%s has no remote_write, so it sends nothing to compare: omit this server", s.Name())
 	}
 	isChosen := func(i int) bool { return entries[i].Name == o.RemoteWrite || strconv.Itoa(i+1) == o.RemoteWrite }
 	areOne := func(indexes []int) bool {
@@ -47,7 +47,7 @@ func chooseEntry(s *fetch.Server, o *Options) (*fetch.RemoteWrite, error) {
 	for i, entry := range entries {
 		fmt.Fprintf(&list, "\n  %d  %s", i+1, strings.TrimSpace(text.Name(entry.Name)+" "+text.Name(config.RedactURL(entry.URL))))
 	}
-	return nil, fmt.Errorf("which remote_write of %s leads to the storage? Give --remote-write its name, its number or a "+
+	return nil, fmt.Errorf("which remote_write of %s leads to the storage? Set --remote-write to its name, its number or a "+
 		"part of its URL:%s", s.Name(), list.String())
 }
 

@@ -59,7 +59,7 @@ func (n *Node) routeOf(s *Server, flag string) (route, error) {
 	r := route{Tenant: sent.Name, Name: s.groupName(&n.Sources)}
 	r.QueryTenant = fetch.Tenant{Name: cmp.Or(flag, own.Name, sent.Name), Header: cmp.Or(own.Header, n.Destination.TenantHeader, sent.Header)}
 	if strings.Contains(r.QueryTenant.Name, fetch.Hidden) {
-		return r, fmt.Errorf("the tenant in the header %s is not shown: name it with --tenant", r.QueryTenant.Header)
+		return r, fmt.Errorf("the tenant in the header %s is hidden: name it with --tenant", r.QueryTenant.Header)
 	}
 	if strings.Contains(own.Name, fetch.Hidden) {
 		own.Name = flag
@@ -86,7 +86,7 @@ func (n *Node) routeOf(s *Server, flag string) (route, error) {
 			"remote_write", text.Names(reaching), text.Name(r.Name), s.Name())
 	default:
 		r.Refusal = fmt.Sprintf("this run reads %s, but %s writes the samples of group %s to %s. Correct --tenant; or, if a proxy "+
-			"behind the node sets the tenant, leave that flag out and put the header into the file of --query.http-config",
+			"behind the node sets the tenant, omit that flag and put the header into the file of --query.http-config",
 			describeTenant(r.QueryTenant.Name), n.Destination.Name, text.Name(r.Name), describeTenant(cmp.Or(own.Name, known[0])))
 	}
 	return r, nil

@@ -96,14 +96,14 @@ func (c *Checker) explainEmpty(g *replicas.Group, t *tally) error {
 		tenant = "for the tenant " + text.Name(g.QueryTenant.Name)
 	}
 	if len(g.Storage.Only) > 0 {
-		advice += ". What it reads from the servers themselves, as Thanos does through sidecars, does not count"
+		advice += ". Series that the storage reads from the servers, as Thanos does through sidecars, do not count"
 	}
 	if instead := c.judges[g].StoredInstead(); instead != "" {
 		advice = fmt.Sprintf("it has %s instead. If a label is removed on the way, name it with --replica-label; if a node "+
 			"relabels, name the node with --storage.path", instead)
 	}
-	return fmt.Errorf("%w: asked %s, %s has none of the series of %s, such as %s, neither in this period "+
-		"nor now; %s", errNothing, tenant, g.Storage.Name(), g.Servers[0].Name(), t.example, advice)
+	return fmt.Errorf("%w: queried %s, %s has none of the series of %s, such as %s, either in this period "+
+		"or now; %s", errNothing, tenant, g.Storage.Name(), g.Servers[0].Name(), t.example, advice)
 }
 
 // meter converts finished periods into a fraction of the total work.
