@@ -26,7 +26,7 @@ func clusterCommand(p *program) *cli.Command {
 				Flags: adminFlags(), Action: p.action(leaveCluster)},
 			{Name: "remove", ArgsUsage: "NAME|UUID", Usage: "remove a lost node from the cluster",
 				Flags: adminFlags(&cli.BoolFlag{Name: "force", Usage: "remove it even if it still responds"}), Action: p.action(removeNode)},
-			{Name: "transfer-leadership", ArgsUsage: "[NAME]", Usage: "make another node the leader: NAME, or the one with the most of the log",
+			{Name: "transfer-leadership", ArgsUsage: "[NAME]", Usage: "make another node the leader: NAME, or the most up-to-date node",
 				Flags: adminFlags(), Action: p.action(transferLeadership)},
 			{Name: "recover", Usage: "continue with this stopped node alone, after the majority of the nodes was lost",
 				Description: "This node becomes a cluster of one, with every batch that it holds. Data that only the lost nodes had is lost.\n" +
@@ -35,7 +35,7 @@ func clusterCommand(p *program) *cli.Command {
 					"Give this command the flags or the configuration file that the node runs with.",
 				Flags: nodeFlags(
 					&cli.BoolFlag{Name: "force", Category: "cluster", Usage: "continue unless other nodes have a leader or a newer log"},
-					&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Category: "cluster", Usage: "do not ask"},
+					&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Category: "cluster", Usage: "do not ask for confirmation"},
 				),
 				Action: p.action(recoverCluster)},
 		},
@@ -70,7 +70,7 @@ func recoverCluster(c *invocation) error {
 		return err
 	}
 	dir := options.Config.Storage.Path
-	if err := c.confirm("This makes the node in %s a cluster of one. Data that only the other nodes have is lost, and they cannot come back with it.", dir); err != nil {
+	if err := c.confirm("This makes the node in %s a cluster of one. Data that only the other nodes have is lost, and they cannot rejoin with it.", dir); err != nil {
 		return err
 	}
 	if err := c.recover(c.ctx, options.Config, c.Bool("force"), options.Logger); err != nil {

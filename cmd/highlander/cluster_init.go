@@ -50,7 +50,7 @@ func initCluster(c *invocation) error {
 		return usageErrorf(c.Context, "%s", err)
 	}
 	if len(plan.added) == 0 {
-		return fmt.Errorf("%s has the folders of these nodes already; nothing was changed", plan.dir)
+		return fmt.Errorf("%s already has the folders of these nodes; nothing was changed", plan.dir)
 	}
 	files, err := c.makeNodeFiles(plan)
 	if err != nil {
@@ -121,7 +121,7 @@ func (c *invocation) findOrMakeCA(plan *clusterPlan) (certificate []byte, ca tls
 	for _, n := range plan.existing {
 		theirs, unreadable := os.ReadFile(filepath.Join(plan.dir, n.name, "ca.crt"))
 		if err == nil && unreadable == nil && !strings.Contains(string(theirs), strings.TrimSpace(string(certificate))) {
-			err = fmt.Errorf("node %s has another one", n.name)
+			err = fmt.Errorf("node %s has a different CA", n.name)
 		}
 	}
 	if err != nil {

@@ -84,8 +84,8 @@ func TestClusterInitChangesNothingAfterAnError(t *testing.T) {
 		"n1=http://10.0.0.1":                 "expected a port",
 		"n1=0.0.0.0":                         "an address that the other nodes can dial",
 		"../n1=10.0.0.1":                     "node.id: expected",
-		"ca=10.0.0.1":                        "the CA has this name",
-		"haproxy.cfg=10.0.0.1":               "HAProxy has this name",
+		"ca=10.0.0.1":                        "this name is reserved for the CA",
+		"haproxy.cfg=10.0.0.1":               "reserved for the HAProxy configuration",
 		"n1=10.0.0.1 n1=10.0.0.2":            "there is a node n1",
 		"n1=10.0.0.1 n2=10.0.0.1":            "a machine for each node",
 		"n1=10.0.0.1 n2=127.0.0.1":           "loopback addresses for all nodes or for none",
@@ -99,11 +99,11 @@ func TestClusterInitChangesNothingAfterAnError(t *testing.T) {
 	refused("n1=10.0.0.1", exitFailed, "haproxy.cfg exists, and is not for these nodes")
 	expect.NoError(t, os.Remove("haproxy.cfg"))
 	p.check(t, threeNodes, exitDone)
-	refused("n1=10.0.0.1", exitFailed, "already; nothing was changed")
+	refused("n1=10.0.0.1", exitFailed, "already has the folders of these nodes; nothing was changed")
 	refused("n1=10.0.0.9", exitUsage, "there is a node n1 at 10.0.0.1:6746")
 	refused("n4=10.0.0.4 --remote-write.url http://other/w", exitUsage, "node n1 has other destinations")
 	p.check(t, "tls ca --force", exitDone)
-	refused("n4=10.0.0.4", exitFailed, "node n1 has another one")
+	refused("n4=10.0.0.4", exitFailed, "node n1 has a different CA")
 	expect.NoError(t, os.Remove("ca.key"))
 	refused("n4=10.0.0.4", exitFailed, "expected the cluster's CA")
 }

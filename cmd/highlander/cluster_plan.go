@@ -106,10 +106,10 @@ func parseNode(argument string) (plannedNode, error) {
 		return n, fmt.Errorf("expected NAME=HOST or NAME=HOST:PORT, such as n1=10.0.0.1, got %q", argument)
 	}
 	if slices.Contains([]string{"ca", "ca.crt", "ca.key"}, name) {
-		return n, fmt.Errorf("%s: the CA has this name", argument)
+		return n, fmt.Errorf("%s: this name is reserved for the CA", argument)
 	}
 	if name == haproxyFile {
-		return n, fmt.Errorf("%s: the configuration of HAProxy has this name", argument)
+		return n, fmt.Errorf("%s: this name is reserved for the HAProxy configuration", argument)
 	}
 	cfg := config.Default()
 	cfg.Node.ID, cfg.Cluster.AdvertiseAddress = name, n.address
@@ -153,8 +153,8 @@ func describeConflict(n, other plannedNode) string {
 	case n.isLocal() != other.isLocal():
 		return fmt.Sprintf("%s is at %s: expected loopback addresses for all nodes or for none", other.name, other.address)
 	case n.address == other.address, n.host() == other.host() && !n.isLocal():
-		return fmt.Sprintf("%s is there already: expected a machine for each node; to try a cluster on one machine, use "+
-			"127.0.0.1, 127.0.0.2, … or 127.0.0.1:7001, 127.0.0.1:7002, …", other.name)
+		return fmt.Sprintf("%s is already on that host: expected a machine for each node; to try a cluster on one "+
+			"machine, use 127.0.0.1, 127.0.0.2, … or 127.0.0.1:7001, 127.0.0.1:7002, …", other.name)
 	}
 	return ""
 }
@@ -196,7 +196,7 @@ func (p *clusterPlan) setDestinations(urls []string) error {
 	}
 	isSame := func(a, b config.RemoteWrite) bool { return a.URL == b.URL }
 	if len(urls) > 0 && !slices.EqualFunc(cfg.RemoteWrite, p.destinations, isSame) {
-		return fmt.Errorf("--%s: node %s has other destinations; leave the flag out, and new nodes get the same",
+		return fmt.Errorf("--%s: node %s has other destinations; omit the flag to give new nodes the same ones",
 			remoteWriteURL, p.existing[0].name)
 	}
 	return nil
@@ -217,7 +217,7 @@ func (p *clusterPlan) addresses() (all []string) {
 }
 
 const verifyComment = `
-# With this section on every node, the cluster checks the storage each day, and closes its own gaps from the servers.
+# With this section on every node, the cluster verifies the storage daily, and refills the gaps that it has caused.
 #verify:
 #  prometheus: [http://a.example:9090, http://b.example:9090]
 #  query_url: http://lts.example

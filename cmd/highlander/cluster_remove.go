@@ -54,7 +54,7 @@ because that reload stops a server's scrapes or alerts for up to two minutes:
   1. Remove the entry from the standby, reload it, and wait until it logs "Completed loading of configuration file".
   2. highlander source promote GROUP STANDBY
   3. Do the same with the other server, which is the standby now.
-  4. For each: highlander source forget --path %s GROUP SOURCE
+  4. For each server: highlander source forget --path %s GROUP SOURCE
 `, text.List(names), printable(node), text.ShellWord(printable(node)))
 }
 

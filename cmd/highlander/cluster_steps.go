@@ -26,7 +26,7 @@ func (s nextSteps) print() {
 	if s.proxy.isNew {
 		written = append(written, s.pathOf(haproxyFile))
 	}
-	fmt.Fprintf(s.out, "Wrote %s. Keep this directory to add nodes later. %s belongs on no node.\n",
+	fmt.Fprintf(s.out, "Wrote %s. Keep this directory to add nodes later. Do not copy %s to any node.\n",
 		text.List(written), s.pathOf("ca.key"))
 	if s.isLocal() {
 		s.printLocalStart()
@@ -103,10 +103,10 @@ func (s nextSteps) printChanges() {
 	for _, address := range s.plan.addresses() {
 		join = append(join, strconv.Quote(address))
 	}
-	fmt.Fprintf(s.out, "\nNew nodes join by themselves. Then set cluster.join on the other nodes, and reload them:\n"+
+	fmt.Fprintf(s.out, "\nNew nodes join automatically. Then set cluster.join on the other nodes, and reload them:\n"+
 		"  join: [%s]\n", strings.Join(join, ", "))
-	fmt.Fprintln(s.out, "That list comes from the folders here. Check it against `highlander cluster status`, and take removed nodes\n"+
-		"out of it, also in the new files.")
+	fmt.Fprintln(s.out, "That list comes from the folders here. Check it against `highlander cluster status`, and delete removed nodes\n"+
+		"from it, also in the new files.")
 	fmt.Fprintf(s.out, "\nIf your servers write through HAProxy, add this to all three backends in %s/%s\n"+
 		"on their machines, and delete the lines of removed nodes:\n", haproxyDir, haproxyFile)
 	for _, n := range s.plan.added {

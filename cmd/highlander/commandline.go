@@ -144,7 +144,7 @@ func (l *commandLine) checkFlagsAndArguments() error {
 	for _, flag := range l.flags {
 		name, value, _ := strings.Cut(flag[2:], "=")
 		if _, ok := own[name]; !ok {
-			return l.usageErrorf("flag --%s is not one of %q", name, strings.TrimPrefix(l.name, "highlander "))
+			return l.usageErrorf("flag --%s does not apply to %q", name, strings.TrimPrefix(l.name, "highlander "))
 		}
 		if want := describeExpected(own[name], value); want != "" {
 			return l.usageErrorf("--%s: expected %s, got %q", name, want, value)
@@ -155,7 +155,7 @@ func (l *commandLine) checkFlagsAndArguments() error {
 	case given < len(names)-optional:
 		return l.usageErrorf("argument %s is missing", names[given])
 	case given > len(names) && !strings.HasSuffix(l.command.ArgsUsage, "..."): // such an argument can be repeated
-		return l.usageErrorf("surplus argument %q", l.args[len(names)])
+		return l.usageErrorf("unexpected argument %q", l.args[len(names)])
 	}
 	return nil
 }

@@ -31,7 +31,7 @@ if [[ "${funcstack[1]}" == _highlander ]]; then _highlander; else compdef _highl
 
 func completionCommand(p *program) *cli.Command {
 	return &cli.Command{
-		Name: "completion", ArgsUsage: "SHELL", Usage: "print what makes bash, zsh or fish complete commands",
+		Name: "completion", ArgsUsage: "SHELL", Usage: "print a completion script for bash, zsh or fish",
 		Description: "bash:  highlander completion bash > /etc/bash_completion.d/highlander\n" +
 			"zsh:   highlander completion zsh > \"${fpath[1]}/_highlander\"\n" +
 			"fish:  highlander completion fish > ~/.config/fish/completions/highlander.fish",

@@ -17,8 +17,8 @@ func configCommand(p *program) *cli.Command {
 		Usage: "check or show the configuration",
 		Subcommands: []*cli.Command{
 			{Name: "check", ArgsUsage: "FILE", Usage: "validate a configuration file",
-				Description: "FILE may also be the remote_write section of a Prometheus configuration, as it is. The files that it names are\n" +
-					"read as well. \"highlander doctor\" also uses the network.",
+				Description: "FILE may also be an unchanged remote_write section of a Prometheus configuration. The files that it names are\n" +
+					"read as well. To test the network too, run \"highlander doctor\".",
 				Flags: []cli.Flag{expandEnvFlag("")}, Action: p.action(checkConfigFile)},
 			{Name: "show", Usage: "show the configuration that a node uses, with secrets hidden",
 				Description: "Run this command on the node: the web port does not serve the configuration, so there is no --url.",

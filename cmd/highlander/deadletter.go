@@ -16,9 +16,9 @@ import (
 func deadLetterCommand(p *program) *cli.Command {
 	selection := func() []cli.Flag {
 		return []cli.Flag{
-			&cli.StringFlag{Name: "destination", Usage: "`NAME` all of this destination"},
-			&cli.StringFlag{Name: "reason", Usage: "`TEXT` all whose response contains this text"},
-			&cli.BoolFlag{Name: "all", Usage: "all of them"},
+			&cli.StringFlag{Name: "destination", Usage: "`NAME` select the dead letters of this destination"},
+			&cli.StringFlag{Name: "reason", Usage: "`TEXT` select the dead letters whose response contains this text"},
+			&cli.BoolFlag{Name: "all", Usage: "select all dead letters"},
 		}
 	}
 	const noURL = "Run this command on any node: the web port does not serve dead letters, so there is no --url."
@@ -31,9 +31,9 @@ func deadLetterCommand(p *program) *cli.Command {
 			{Name: "show", ArgsUsage: "ID", Usage: "one dead letter, with its series",
 				Description: noURL, Flags: adminFlags(wideFlag()), Action: p.action(showDeadLetter)},
 			exportCommand(p, selection()),
-			{Name: "retry", ArgsUsage: "[ID]", Usage: "send them again: one, those of --destination or --reason, or --all",
+			{Name: "retry", ArgsUsage: "[ID]", Usage: "send dead letters again: by ID, --destination, --reason or --all",
 				Flags: adminFlags(selection()...), Action: p.action(changeDeadLetters("retry", "Sending again: %s with %s."))},
-			{Name: "purge", ArgsUsage: "[ID]", Usage: "drop them: one, those of --destination or --reason, or --all",
+			{Name: "purge", ArgsUsage: "[ID]", Usage: "delete dead letters: by ID, --destination, --reason or --all",
 				Flags: adminFlags(append(selection(), yesFlag())...), Action: p.action(changeDeadLetters("purge", "Dropped: %s with %s."))},
 		},
 	}

@@ -15,10 +15,10 @@ import (
 )
 
 func exportCommand(p *program, selection []cli.Flag) *cli.Command {
-	flags := adminFlags(append(selection, &cli.StringFlag{Name: "tenant", Usage: "`TENANT` only those of this tenant"})...)
+	flags := adminFlags(append(selection, &cli.StringFlag{Name: "tenant", Usage: "`TENANT` only the dead letters of this tenant"})...)
 	return &cli.Command{
-		Name: "export", ArgsUsage: "[ID]", Usage: "print their samples as OpenMetrics text: all, one, or a selection",
-		Description: "The dead letters stay. Native histograms and staleness markers have no form in this text, and are left out.\n" +
+		Name: "export", ArgsUsage: "[ID]", Usage: "print the samples of all or selected dead letters as OpenMetrics text",
+		Description: "The dead letters are kept. The format has no native histograms or staleness markers, so these are omitted.\n" +
 			"\n" +
 			"    highlander dead-letter export --destination lts > refused.om\n" +
 			"    promtool tsdb create-blocks-from openmetrics refused.om blocks",

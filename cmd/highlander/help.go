@@ -22,7 +22,7 @@ func printHelp(w io.Writer, c *cli.Command, name string) {
 			fmt.Fprintf(columns, "  %s\t%s\n", strings.TrimSpace(sub.Name+" "+sub.ArgsUsage), sub.Usage)
 		}
 		_ = columns.Flush()
-		fmt.Fprintf(w, "\n\"%s COMMAND --help\" says more about a command.\n", name)
+		fmt.Fprintf(w, "\nRun \"%s COMMAND --help\" for details.\n", name)
 	}
 	printFlags(w, c.Flags)
 }
@@ -99,7 +99,7 @@ func manualPage(program *cli.Command) string {
 	fmt.Fprintf(&page, ".SH SYNOPSIS\n.B highlander\n\\fICOMMAND\\fR [\\fIFLAGS\\fR] [\\fIARGUMENTS\\fR]\n")
 	fmt.Fprintf(&page, ".SH DESCRIPTION\n%s.SH COMMANDS\n", formatDescription(program.Description))
 	writeCommands(&page, program.Name, program.VisibleCommands())
-	page.WriteString(".SH EXIT STATUS\n0 for done, 1 for failed, 2 for a command line that makes no sense.\n")
+	page.WriteString(".SH EXIT STATUS\n0 on success, 1 on failure, 2 for an invalid command line.\n")
 	return page.String()
 }
 

@@ -50,7 +50,7 @@ func readFlags(own ...cli.Flag) []cli.Flag {
 }
 
 func wideFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "wide", Usage: "all columns, and lines as long as they are"}
+	return &cli.BoolFlag{Name: "wide", Usage: "show all columns, and do not shorten lines"}
 }
 
 func outputFlag() cli.Flag {
@@ -58,7 +58,7 @@ func outputFlag() cli.Flag {
 }
 
 func yesFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"}
+	return &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask for confirmation"}
 }
 
 // dataDirs are the directories in which commands look for a node's data if --storage.path is not given.

@@ -122,8 +122,8 @@ func (p *program) app() *cli.App {
 	app := &cli.App{
 		Name:  "highlander",
 		Usage: "lets one Prometheus server of each pair through to long-term storage",
-		Description: "Servers that scrape the same targets send remote write to any node. One server of each group gets through. Its\n" +
-			"samples stay on the disks of a majority of the nodes until the storage has them.\n" +
+		Description: "Servers that scrape the same targets send remote write to any node. highlander forwards the samples of one server\n" +
+			"per group, and keeps them on the disks of a majority of the nodes until the storage has them.\n" +
 			"\n" +
 			"    highlander run --remote-write.url http://lts.example/api/v1/write    a first node\n" +
 			"    highlander status                                                    what is wrong, and what to do",

@@ -23,7 +23,7 @@ import (
 const (
 	leftOutHistogram = "OpenMetrics text has no native histograms"
 	leftOutStale     = "OpenMetrics text has no staleness markers"
-	leftOutLabels    = "the series has no name, a label twice, or labels that are not UTF-8"
+	leftOutLabels    = "the series has no name, a duplicate label, or labels that are not UTF-8"
 	leftOutConflict  = "the series has another value at the same time"
 )
 

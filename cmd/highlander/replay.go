@@ -17,12 +17,12 @@ const planTimeout = 2 * time.Hour
 
 func replayCommand(p *program) *cli.Command {
 	return &cli.Command{
-		Name: "replay", ArgsUsage: "NAME", Usage: "send again what the log still has",
+		Name: "replay", ArgsUsage: "NAME", Usage: "send the samples that are still in the log again",
 		Flags: adminFlags(yesFlag(),
 			&cli.StringFlag{Name: "since", Usage: "`TIME` begin with the samples of this age or date, for example 6h (default: all)"},
 			&cli.BoolFlag{Name: "detach", Usage: "start the replay, and do not wait until it finishes"},
-			&cli.BoolFlag{Name: "cancel", Usage: "end the running replay"},
-			&cli.BoolFlag{Name: "give-up", Usage: "do not keep the samples that were refused as too old any longer"}),
+			&cli.BoolFlag{Name: "cancel", Usage: "cancel the running replay"},
+			&cli.BoolFlag{Name: "give-up", Usage: "stop keeping the samples that were refused as too old"}),
 		Action: p.action(replayDestination),
 	}
 }
@@ -31,7 +31,7 @@ func replayDestination(c *invocation) error {
 	command := api.ReplayChange{Op: api.ReplayOpPlan, Name: c.Args().First()}
 	switch starts := c.IsSet("since") || c.Bool("detach"); {
 	case c.Bool("cancel") && c.Bool("give-up"), (c.Bool("cancel") || c.Bool("give-up")) && starts:
-		return usageErrorf(c.Context, "--cancel and --give-up go neither together, nor with --since or --detach")
+		return usageErrorf(c.Context, "--cancel and --give-up cannot be combined with each other, or with --since or --detach")
 	case c.Bool("cancel"):
 		command.Op = api.ReplayOpCancel
 		return c.endReplay(command, "The replay is cancelled: %s were not sent to %s again.")

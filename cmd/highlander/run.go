@@ -24,8 +24,8 @@ func runCommand(p *program) *cli.Command {
 		Name:  "run",
 		Usage: "run a node",
 		Description: "Each flag is also an environment variable: --storage.path is HIGHLANDER_STORAGE_PATH. Most are keys of the\n" +
-			"configuration file as well: storage.path. \"highlander config default\" prints a file with all keys. A flag beats\n" +
-			"the variable, and the variable beats the file. SIGHUP reloads the file.",
+			"configuration file as well: storage.path. \"highlander config default\" prints a file with all keys. A flag\n" +
+			"overrides the variable, and the variable overrides the file. SIGHUP reloads the file.",
 		Flags: nodeFlags(&cli.BoolFlag{
 			Name: "cluster.rejoin", Category: "cluster", Usage: "start although this node has left its cluster; empties its data directory",
 		}),

@@ -15,7 +15,7 @@ import (
 
 func sourceCommand(p *program) *cli.Command {
 	tenant := func() cli.Flag {
-		return &cli.StringFlag{Name: "tenant", Usage: "`TENANT` whose group it is (X-Scope-OrgID)"}
+		return &cli.StringFlag{Name: "tenant", Usage: "`TENANT` the tenant of the group (X-Scope-OrgID)"}
 	}
 	return &cli.Command{
 		Name:  "source",
@@ -29,9 +29,9 @@ func sourceCommand(p *program) *cli.Command {
 				Flags: adminFlags(tenant()), Action: p.action(changeSource("pin", "Group GROUP is pinned to source SOURCE."))},
 			{Name: "unpin", ArgsUsage: "GROUP", Usage: "let a group that is pinned switch over again",
 				Flags: adminFlags(tenant()), Action: p.action(changeSource("unpin", "Group GROUP is not pinned any more."))},
-			{Name: "weight", ArgsUsage: "GROUP SOURCE N", Usage: "prefer the source with the highest weight; beats the weight in requests",
+			{Name: "weight", ArgsUsage: "GROUP SOURCE N", Usage: "prefer the source with the highest weight; overrides the weight in requests",
 				Flags: adminFlags(tenant()), Action: p.action(changeSource("weight", "Source SOURCE of group GROUP has weight WEIGHT."))},
-			{Name: "forget", ArgsUsage: "GROUP SOURCE", Usage: "forget a source that is gone for good; with the last one, its group",
+			{Name: "forget", ArgsUsage: "GROUP SOURCE", Usage: "forget a source that is permanently gone, and its group if it was the last",
 				Flags:  adminFlags(tenant(), &cli.StringFlag{Name: "path", Usage: "`NAME` forget only this path of the source"}),
 				Action: p.action(changeSource("forget", "Source SOURCE of group GROUP is forgotten."))},
 			{Name: "history", ArgsUsage: "GROUP", Usage: "the switchovers of a group, and why they happened",
@@ -190,12 +190,12 @@ func printSwitchovers(out *printer, history []api.Switchover) {
 func describeReasons() string {
 	lines := []string{"The reason says why the new source became current:", ""}
 	for _, reason := range [][2]string{
-		{fsm.ReasonFirst, "it was the first one of the group"},
-		{fsm.ReasonSilence, "the old one stopped sending"},
-		{fsm.ReasonPath, "it is another path of the same server, and the old one stopped or fell behind"},
-		{fsm.ReasonLag, "the old one fell behind"},
-		{fsm.ReasonPartial, "the old one lacked targets"},
-		{fsm.ReasonClock, "the clock of the old one was wrong"},
+		{fsm.ReasonFirst, "it was the first source of the group"},
+		{fsm.ReasonSilence, "the old source stopped sending"},
+		{fsm.ReasonPath, "it is another path of the same server, and the old path stopped or fell behind"},
+		{fsm.ReasonLag, "the old source fell behind"},
+		{fsm.ReasonPartial, "the old source was missing targets"},
+		{fsm.ReasonClock, "the clock of the old source was wrong"},
 		{fsm.ReasonWeight, "it has a higher weight"},
 		{fsm.ReasonPromote, "an operator promoted it"},
 		{fsm.ReasonPin, "an operator pinned it"},

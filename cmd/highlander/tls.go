@@ -41,14 +41,14 @@ func tlsCommand(p *program) *cli.Command {
 	force := func() cli.Flag { return &cli.BoolFlag{Name: "force", Usage: "replace files that exist"} }
 	return &cli.Command{
 		Name:  "tls",
-		Usage: "make the certificates that the nodes know each other by",
+		Usage: "create the certificates with which the nodes authenticate each other",
 		Subcommands: []*cli.Command{
-			{Name: "ca", Usage: "make ca.crt and ca.key",
+			{Name: "ca", Usage: "create ca.crt and ca.key",
 				Description: "Copy ca.crt to every node (--cluster.tls.ca-file). Keep ca.key in a safe place: it signs new nodes. Use this CA for\n" +
 					"nothing else, because the cluster port trusts every certificate that it has signed.",
 				Flags: []cli.Flag{directory(), days(caDays), force()}, Action: p.action(makeCA)},
-			{Name: "node", ArgsUsage: "NAME", Usage: "make NAME.crt and NAME.key, signed by ca.key",
-				Description: "Copy both files to the node (--cluster.tls.cert-file, --cluster.tls.key-file). To replace them needs no restart.\n" +
+			{Name: "node", ArgsUsage: "NAME", Usage: "create NAME.crt and NAME.key, signed by ca.key",
+				Description: "Copy both files to the node (--cluster.tls.cert-file, --cluster.tls.key-file). Replacing them needs no restart.\n" +
 					"Nodes do not compare host names. --host is for clients that do, such as those of the web port.",
 				Flags: []cli.Flag{
 					directory(),
@@ -99,7 +99,7 @@ func makeNodeCertificate(c *invocation) error {
 		return err
 	}
 	if !c.Bool("force") {
-		fmt.Fprintf(c.errOut, "warning: %s keeps its old certificate; --force renews that too\n", folder)
+		fmt.Fprintf(c.errOut, "warning: %s keeps its old certificate; --force renews it too\n", folder)
 		return nil
 	}
 	return renewFolder(c, folder, name)
@@ -121,7 +121,7 @@ func checkNotRetired(ca *x509.Certificate, dir string, nodes ...string) error {
 			return other.NotBefore.After(ca.NotBefore)
 		}
 		if !slices.ContainsFunc(trusted, ca.Equal) && slices.ContainsFunc(trusted, isSuccessor) {
-			return fmt.Errorf("the CA in %s was replaced by that in %s: move the new ca.crt and ca.key over the old ones, "+
+			return fmt.Errorf("the CA in %s was replaced by the one in %s: move the new ca.crt and ca.key over the old ones, "+
 				"or name their directory with --dir; nothing was changed", filepath.Join(dir, "ca.crt"), file)
 		}
 	}

@@ -150,11 +150,11 @@ func TestRetiredCASignsNothing(t *testing.T) {
 	p.now = func() time.Time { return testNow.Add(time.Hour) }
 	p.check(t, "tls ca --dir "+dir+"/new", exitDone)
 	renew := "tls node n1 --force --dir " + dir
-	p.check(t, renew, exitFailed, "was replaced by that in "+dir+"/new/ca.crt")
+	p.check(t, renew, exitFailed, "was replaced by the one in "+dir+"/new/ca.crt")
 
 	successor := expect.Value(os.ReadFile(dir + "/new/ca.crt"))
 	expect.NoError(t, os.WriteFile(dir+"/n1/ca.crt", successor, 0o600), os.Rename(dir+"/new", dir+"/elsewhere"))
-	p.check(t, renew, exitFailed, "was replaced by that in "+dir+"/n1/ca.crt")
+	p.check(t, renew, exitFailed, "was replaced by the one in "+dir+"/n1/ca.crt")
 
 	for _, file := range []string{"/ca.crt", "/ca.key"} {
 		expect.NoError(t, os.Rename(dir+"/elsewhere"+file, dir+file))

@@ -16,12 +16,12 @@ import (
 func topCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name: "top", Usage: "which groups, jobs and metrics send the most, and have the most series",
-		Description: "It reads the last minute of the log, which takes seconds at a large site. The bytes are those of the log, before\n" +
-			"write_relabel_configs. NEW counts the series that the minute before did not have. With --metric, it also names\n" +
-			"the label with the most values.\n" +
+		Description: "This command reads the last minute of the log, which takes seconds at a large site. Bytes are measured in the log,\n" +
+			"before write_relabel_configs. NEW counts the series that were not there in the previous minute. With --metric,\n" +
+			"the command also shows the label with the most values.\n" +
 			"\n" +
-			"To stop sending a line, name it, and copy the rule to a destination, and then to the metric_relabel_configs of\n" +
-			"the servers. A change of their remote_write would lose what they have not sent yet:\n" +
+			"To drop a job or metric, print a rule with --drop-rule. Copy the rule to a destination, and then to the servers'\n" +
+			"metric_relabel_configs. Changing their remote_write instead would lose the samples that they have not sent yet.\n" +
 			"\n" +
 			"    highlander top --job kubelet --metric rest_client_requests_total --drop-rule",
 		Flags: readFlags(
@@ -30,7 +30,7 @@ func topCommand(p *program) *cli.Command {
 			&cli.StringFlag{Name: "job", Usage: "`JOB` only the series of this job; '' for those without one"},
 			&cli.StringFlag{Name: "metric", Usage: "`NAME` only the series with this metric name"},
 			&cli.StringFlag{Name: "sort", Value: api.SortByBytes, Usage: "`COLUMN` bytes, series or new"},
-			&cli.Uint64Flag{Name: "limit", Value: 10, Usage: "`N` lines of each table"},
+			&cli.Uint64Flag{Name: "limit", Value: 10, Usage: "`N` rows per table"},
 			&cli.BoolFlag{Name: "drop-rule", Usage: "print the write_relabel_configs that drop --job, --metric, or that metric of that job"},
 		),
 		Action: p.action(showTop),

@@ -30,17 +30,17 @@ func walCommand(p *program) *cli.Command {
 	}
 	return &cli.Command{
 		Name:        "wal",
-		Usage:       "look into a node's log, or repair it",
+		Usage:       "inspect a node's log, or repair it",
 		Description: "The first three commands read the data directory of a node, running or stopped, and change nothing.",
 		Subcommands: []*cli.Command{
 			{Name: "info", Usage: "first and last entry, segments, size",
 				Flags: flags(), Action: p.action(showWALInfo)},
 			{Name: "verify", Usage: "read all entries and check their checksums; the exit status is 1 if something is wrong",
 				Flags: flags(), Action: p.action(verifyWAL)},
-			{Name: "dump", Usage: "print entries, one a line",
+			{Name: "dump", Usage: "print entries, one per line",
 				Flags: flags(
-					&cli.Uint64Flag{Name: "from", Usage: "`INDEX` first entry (default: the first there is)"},
-					&cli.Uint64Flag{Name: "to", Usage: "`INDEX` last entry (default: the last there is)"},
+					&cli.Uint64Flag{Name: "from", Usage: "`INDEX` first entry (default: the oldest)"},
+					&cli.Uint64Flag{Name: "to", Usage: "`INDEX` last entry (default: the newest)"},
 				),
 				Action: p.action(dumpWAL)},
 			repairCommand(p),
@@ -107,7 +107,7 @@ func showWALInfo(c *invocation) error {
 	return c.out.print(s, func() {
 		fmt.Fprintf(c.out, "%s: entries %d to %d in %s, %s\n", printable(dir), s.FirstIndex, s.LastIndex, text.Count(len(s.Segments), "segment"), text.Size(s.Bytes))
 		if s.TornIndex != 0 {
-			fmt.Fprintf(c.out, "The last write, from entry %d on, is incomplete: it is being made now, or was never acknowledged.\n", s.TornIndex)
+			fmt.Fprintf(c.out, "The last write, from entry %d on, is incomplete: it is still in progress, or was never acknowledged.\n", s.TornIndex)
 		}
 		fmt.Fprintln(c.out)
 		c.out.printTable(t)

@@ -21,20 +21,20 @@ import (
 func repairCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name: "repair", Usage: "rebuild the damaged data directory of a stopped single node from all that can be read",
-		Description: "It keeps every readable batch, with the cursors, pauses, dead letters, pins and weights. Counters begin again.\n" +
+		Description: "It keeps every readable batch, with the cursors, pauses, dead letters, pins and weights. Counters are reset.\n" +
 			"It needs room for a second copy of the log, and moves the damaged files into a subdirectory. A node of a\n" +
 			"cluster needs no repair: start it on an empty data directory.",
 		Flags: append(configFileFlags(), storagePathFlag(), outputFlag(),
-			&cli.StringSliceFlag{Name: remoteWriteURL, Usage: "`URL` as for run; needed only if the log has lost its destinations"},
-			&cli.BoolFlag{Name: "force", Usage: "also the last node of a cluster, or a directory that seems intact"}),
+			&cli.StringSliceFlag{Name: remoteWriteURL, Usage: "`URL` a destination, as for run; needed only if the log has lost its destinations"},
+			&cli.BoolFlag{Name: "force", Usage: "repair even the last node of a cluster, or a directory that seems intact"}),
 		Action: p.action(repairWAL),
 	}
 }
 
 func acknowledgeCommand(p *program) *cli.Command {
 	return &cli.Command{
-		Name: "acknowledge", Usage: "end the problem about the samples that a repair could not save",
-		Description: "The node may be running. Without this command, the problem ends a day after the repair.",
+		Name: "acknowledge", Usage: "stop reporting the samples that a repair could not save as a problem",
+		Description: "The node may be running. Without this command, the problem is reported for a day after the repair.",
 		Flags:       append(configFileFlags(), storagePathFlag(), outputFlag()),
 		Action:      p.action(acknowledgeLoss),
 	}
@@ -48,7 +48,7 @@ func acknowledgeLoss(c *invocation) error {
 	loss, _ := datadir.ReadLoss(dir) // a damaged file is removed too
 	err = os.Remove(filepath.Join(dir, datadir.LossFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("no repair has left a loss in %s (--storage.path says which data directory is meant)", dir)
+		return fmt.Errorf("no loss from a repair is recorded in %s; if the data directory is elsewhere, set --storage.path", dir)
 	}
 	if err != nil {
 		return err

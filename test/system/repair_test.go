@@ -83,7 +83,7 @@ func TestSamplesThatARepairLosesAreAProblemUntilAcknowledged(t *testing.T) {
 	requireText(t, n.Must("wal", "acknowledge"), "samples are missing between ")
 	waitProblem(r, "repair_lost_samples", false)
 	waitGaps(t, n, "acknowledged  repair")
-	requireText(t, n.Command("wal", "acknowledge").Stderr, "no repair has left a loss")
+	requireText(t, n.Command("wal", "acknowledge").Stderr, "no loss from a repair is recorded")
 }
 
 // The repair runs without the node's configuration, and no readable entry names the second destination.

@@ -172,7 +172,7 @@ func (c *Client) explainError(err error) error {
 	var unknown x509.UnknownAuthorityError
 	switch {
 	case errors.As(err, &unknown):
-		return fmt.Errorf("%s has a certificate of a CA that is not known here; name the CA: SSL_CERT_FILE=ca.crt highlander …", c.where)
+		return fmt.Errorf("%s has a certificate from an unknown CA; name the CA: SSL_CERT_FILE=ca.crt highlander …", c.where)
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("%s is not responding; if you asked for a change it may still happen, and \"highlander status\" shows it", c.where)
 	case c.isWeb:
