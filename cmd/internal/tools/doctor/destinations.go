@@ -74,7 +74,7 @@ func (d *doctor) probeForBacklog(r *config.RemoteWrite, tenant string) {
 	case err != nil:
 		d.reportFailedProbe(r, err)
 	default:
-		d.addFinding(Fine, r.Name+" accepts a sample as old as those waiting for delivery; newer samples are not tested until then", "")
+		d.addFinding(Fine, r.Name+" accepts a sample as old as those waiting for delivery; newer samples are not tested yet", "")
 		if window := configuredWindow(r); window > 0 {
 			d.addFinding(api.Warning, fmt.Sprintf("the out_of_order_time_window of %s is not confirmed for %s", exactly(window), r.Name),
 				"That needs a new sample, which could make the storage refuse the backlog. Run doctor again after the backlog is delivered.")
