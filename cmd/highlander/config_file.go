@@ -76,9 +76,9 @@ func packagedDataDir(file string) string {
 	return ""
 }
 
-// asksNode matches the start of a suggested command that uses the admin socket and gives the same result on every node.
-// It excludes `status`, `doctor` and `config show`, because advice to run those is often about another node.
-var asksNode = regexp.MustCompile(
+// nodeCommand matches the start of a suggested command that uses the admin socket and gives the same result on every
+// node. It excludes `status`, `doctor` and `config show`, because advice to run those is often about another node.
+var nodeCommand = regexp.MustCompile(
 	"^`highlander (?:(?:source|destination|dead-letter|gap) [a-z]+|cluster (?:status|remove|transfer-leadership)|refill|verify)")
 
 // withOwnFile adds the --config.file of this invocation to the commands in a sentence, so that they reach the same node
@@ -92,6 +92,6 @@ func (c *invocation) withOwnFile(sentence string) string {
 		flags += " --" + config.ExpandEnvFlag
 	}
 	return text.Spans.ReplaceAllStringFunc(sentence, func(span string) string {
-		return asksNode.ReplaceAllStringFunc(span, func(command string) string { return command + flags })
+		return nodeCommand.ReplaceAllStringFunc(span, func(command string) string { return command + flags })
 	})
 }

@@ -36,8 +36,8 @@ func refillCommand(p *program) *cli.Command {
 	}
 }
 
-// refilling is one run of the refill command.
-type refilling struct {
+// refillRun is one run of the refill command.
+type refillRun struct {
 	*comparison
 	gap    uint64 // 0 without --gap
 	result *refill.Outcome
@@ -48,7 +48,7 @@ func refillStorage(c *invocation) error {
 	if err != nil {
 		return err
 	}
-	r := &refilling{comparison: common}
+	r := &refillRun{comparison: common}
 	if err := r.readFlags(); err != nil {
 		return err
 	}
@@ -58,14 +58,14 @@ func refillStorage(c *invocation) error {
 	if err := r.run(); err != nil {
 		return r.printFailure(err)
 	}
-	r.recordMended(r.result)
+	r.recordResolved(r.result)
 	if err := c.out.print(r.result, r.printResult); err != nil || r.result.Result == verify.Complete {
 		return err
 	}
 	return errPrinted
 }
 
-func (r *refilling) readFlags() (err error) {
+func (r *refillRun) readFlags() (err error) {
 	r.options.AreRulesUnchanged = r.Bool("rules-unchanged")
 	r.options.SendsOnlyMatching = r.Bool("only-matching")
 	if r.options.SendsOnlyMatching && !r.IsSet("match") {
@@ -80,9 +80,9 @@ func (r *refilling) readFlags() (err error) {
 	return nil
 }
 
-// aimAtGap takes the period, the group and the destination from the gap that --gap names. --since and --until override
+// applyGap takes the period, the group and the destination from the gap that --gap names. --since and --until override
 // the start and end of the period.
-func (r *refilling) aimAtGap() error {
+func (r *refillRun) applyGap() error {
 	var list api.GapList
 	if err := r.nodeClient().get(api.GapsPath, &list); err != nil {
 		return err
@@ -115,9 +115,9 @@ func (r *refilling) aimAtGap() error {
 	return nil
 }
 
-func (r *refilling) run() (err error) {
+func (r *refillRun) run() (err error) {
 	if r.gap != 0 {
-		if err := r.aimAtGap(); err != nil {
+		if err := r.applyGap(); err != nil {
 			return err
 		}
 	}
@@ -151,23 +151,23 @@ func (r *refilling) run() (err error) {
 	return err
 }
 
-// recordMended reports the last comparison to the cluster, which resolves the findings that it no longer shows.
-func (r *refilling) recordMended(outcome *refill.Outcome) {
+// recordResolved reports the last comparison to the cluster, which resolves the findings that it no longer shows.
+func (r *refillRun) recordResolved(outcome *refill.Outcome) {
 	if report := cmp.Or(outcome.After, outcome.Before); report != nil && r.recorded != nil && r.level >= fsm.Level8 {
 		r.recorded.OnlyMends = true
 		r.record(report, nil)
 	}
 }
 
-func (r *refilling) newRun() *refill.Run {
+func (r *refillRun) newRun() *refill.Run {
 	return refill.New(refill.Options{
 		Checker: r.checker, Period: r.period, Node: r.nodeClient().Client, Destination: r.destination, Gap: r.gap,
-		Now: r.now, Tick: r.watchInterval, ShowingTime: r.showingTime(), Waiting: r.waitingPrinter(), Progress: r.progressPrinter,
+		Now: r.now, Tick: r.watchInterval, VisibilityDelay: r.visibilityDelay(), Waiting: r.waitingPrinter(), Progress: r.progressPrinter,
 	})
 }
 
 // confirmPlans describes what would be sent and asks for confirmation, unless --yes is set.
-func (r *refilling) confirmPlans(plans []*verify.Plan) error {
+func (r *refillRun) confirmPlans(plans []*verify.Plan) error {
 	if yes, err := r.flagIsOn("yes"); yes || err != nil {
 		return err
 	}
@@ -199,7 +199,7 @@ func (r *refilling) confirmPlans(plans []*verify.Plan) error {
 		text.Duration(length), amount, r.destination, remark)
 }
 
-func (r *refilling) printResult() {
+func (r *refillRun) printResult() {
 	result := r.result
 	if result.After == nil {
 		r.say("There is nothing to send.")
@@ -231,8 +231,8 @@ func (r *refilling) printResult() {
 		r.say("Closed the parts of gaps that are now complete. A period in which no server has scraped stays open until " +
 			"you run `highlander gap acknowledge`.")
 	}
-	for i := range result.PassedOn {
-		g := &result.PassedOn[i]
+	for i := range result.Inherited {
+		g := &result.Inherited[i]
 		r.say("%s", strings.TrimSpace(fmt.Sprintf("That period is still missing from %s. To refill it there, run %s. %s",
 			text.Name(g.Destination), r.withOwnFile("`"+g.RefillCommand()+"`"), g.QueryURLText())))
 	}

@@ -29,13 +29,13 @@ func (c *invocation) exitWithParent() {
 
 // runUnattended runs an automatic refill and prints an api.Attempt for the leader. The returned error matters only to
 // someone who runs the command manually.
-func (r *refilling) runUnattended() error {
+func (r *refillRun) runUnattended() error {
 	attempt, err := r.attempt()
 	return errors.Join(err, r.out.print(attempt, func() { r.say("%s", attempt.Reason) }))
 }
 
-func (r *refilling) attempt() (_ api.Attempt, err error) {
-	if err := r.aimAtGap(); err != nil {
+func (r *refillRun) attempt() (_ api.Attempt, err error) {
+	if err := r.applyGap(); err != nil {
 		return api.Attempt{Reason: api.RefillFailed, Failure: r.describeFailure(err)}, err
 	}
 	if err := r.readNode(); err != nil {
@@ -45,6 +45,6 @@ func (r *refilling) attempt() (_ api.Attempt, err error) {
 		return api.Attempt{Reason: api.RefillAwaitsServers, Failure: r.describeFailure(err)}, err
 	}
 	work := r.newRun()
-	defer r.recordMended(&work.Outcome)
+	defer r.recordResolved(&work.Outcome)
 	return work.Unattended(r.ctx, !r.Bool("send-nothing"))
 }

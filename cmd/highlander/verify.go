@@ -91,21 +91,21 @@ func (r *comparison) printFailure(err error) error {
 // comparison is a run of verify or refill.
 type comparison struct {
 	*invocation
-	options     verify.Options
-	period      compare.Period
-	checker     *verify.Checker
-	destination string     // empty without a node
-	lacksRules  bool       // the node was reached over its web port, which does not show its configuration
-	level       uint64     // the cluster's feature level
-	recorded    *proof.Run // what the cluster is told; nil if it keeps nothing of this run
+	options         verify.Options
+	period          compare.Period
+	checker         *verify.Checker
+	destination     string     // empty without a node
+	areRulesUnknown bool       // the node was reached over its web port, which does not show its configuration
+	level           uint64     // the cluster's feature level
+	recorded        *proof.Run // what the cluster is told; nil if it keeps nothing of this run
 }
 
-// showingTime returns how long a storage may take until confirmed samples are visible to queries.
-func (r *comparison) showingTime() time.Duration { return 3 * r.watchInterval / 2 }
+// visibilityDelay returns how long a storage may take until confirmed samples are visible to queries.
+func (r *comparison) visibilityDelay() time.Duration { return 3 * r.watchInterval / 2 }
 
-// firstPatience returns how long to retry a server that has not responded yet: long enough for a restart, but short
-// enough to report a mistyped address soon.
-func (r *comparison) firstPatience() time.Duration {
+// firstContactTimeout returns how long to retry a server that has not responded yet: long enough for a restart, but
+// short enough to report a mistyped address soon.
+func (r *comparison) firstContactTimeout() time.Duration {
 	if r.Bool("unattended") && r.IsSet("gap") { // the leader tries again, and other gaps are waiting
 		return 0
 	}
@@ -123,7 +123,7 @@ func (r *comparison) verify() (*verify.Report, error) {
 		return nil, err
 	}
 	if scope.Backlog != nil {
-		if err := fetch.Pause(r.ctx, r.showingTime()); err != nil {
+		if err := fetch.Pause(r.ctx, r.visibilityDelay()); err != nil {
 			return nil, err
 		}
 	}
@@ -184,7 +184,7 @@ func (r *comparison) readEndpoints(configured config.Verify) error {
 	o.Servers, o.RemoteWrite = nil, r.String("remote-write")
 	for _, address := range addresses {
 		server := r.endpointOf(address, "prometheus", "prometheus.http-config")
-		server.Patience = r.firstPatience()
+		server.Patience = r.firstContactTimeout()
 		if slices.Contains(configured.Prometheus, address) {
 			server = withConfigured(server, configured.PrometheusHTTPConfig, "verify.prometheus", "verify.prometheus_http_config")
 			o.RemoteWrite = cmp.Or(o.RemoteWrite, configured.RemoteWrite)
@@ -198,7 +198,7 @@ func (r *comparison) readEndpoints(configured config.Verify) error {
 	ignored := r.StringSlice("ignore")
 	if o.Storage.URL == configured.QueryURL {
 		ignored = slices.Concat(configured.Ignore, ignored)
-		o.Storage.Patience = r.firstPatience()
+		o.Storage.Patience = r.firstContactTimeout()
 		o.Storage = withConfigured(o.Storage, configured.QueryHTTPConfig, "verify.query_url", "verify.query_http_config")
 		o.Tenant = cmp.Or(o.Tenant, configured.Tenant)
 	}

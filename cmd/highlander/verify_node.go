@@ -37,8 +37,8 @@ func (r *comparison) readNode() error {
 	}
 	var inForce api.ConfigInForce
 	node := r.nodeClient()
-	r.lacksRules = node.IsWeb()
-	if !r.lacksRules {
+	r.areRulesUnknown = node.IsWeb()
+	if !r.areRulesUnknown {
 		if err := node.get("/v1/config", &inForce); err != nil {
 			return err
 		}
@@ -59,11 +59,11 @@ func (r *comparison) readNode() error {
 		return err
 	}
 	r.level = doc.Cluster.FeatureLevel
-	if r.level >= fsm.Level7 && !r.lacksRules {
+	if r.level >= fsm.Level7 && !r.areRulesUnknown {
 		r.recorded = proof.NewRun(r.request(), &configured)
 	}
 	r.options.Node = replicas.DefaultNode(r.destination)
-	if !r.lacksRules {
+	if !r.areRulesUnknown {
 		if r.options.Node, err = replicas.ParseNode(inForce.YAML, r.destination); err != nil {
 			return err
 		}
@@ -103,14 +103,14 @@ func (r *comparison) scopeOf(period compare.Period, activity string) (verify.Sco
 }
 
 func (r *comparison) request() proof.Request {
-	asked := proof.Request{
+	request := proof.Request{
 		Destination: r.destination, QueryURL: r.options.Storage.URL, Tenant: r.options.Tenant,
 		Match: r.StringSlice("match"), Ignore: r.StringSlice("ignore"),
 	}
 	for _, server := range r.options.Servers {
-		asked.Servers = append(asked.Servers, server.URL)
+		request.Servers = append(request.Servers, server.URL)
 	}
-	return asked
+	return request
 }
 
 // record sends the report of a run, or the reason why the run failed, to the cluster. It does nothing if r.recorded is

@@ -124,7 +124,7 @@ func (r *comparison) notesOn(g *verify.GroupReport) (notes []string) {
 	if g.StoredInstead != "" {
 		notes = append(notes, fmt.Sprintf("Labels have changed. The storage has earlier samples in series such as %s.", g.StoredInstead))
 	}
-	if r.lacksRules {
+	if r.areRulesUnknown {
 		notes = append(notes, "The web port does not show the node's relabelling and replica labels. To apply them, run this on a node.")
 	}
 	return notes
@@ -205,7 +205,7 @@ func shortSeries(f verify.Finding) string {
 // printAdvice ends the output with what the findings mean, and what to do.
 func (r *comparison) printAdvice(report *verify.Report, refill string) {
 	if report.Result == verify.Complete {
-		fmt.Fprintln(r.out, r.out.colorize(green, "The storage is complete.")+" "+r.describeReach(report))
+		fmt.Fprintln(r.out, r.out.colorize(green, "The storage is complete.")+" "+r.describeCoverage(report))
 		return
 	}
 	has := func(kind compare.Kind) bool {
@@ -241,8 +241,8 @@ func (r *comparison) printAdvice(report *verify.Report, refill string) {
 	}
 }
 
-// describeReach returns a sentence that says which series a "complete" result covers.
-func (r *comparison) describeReach(report *verify.Report) string {
+// describeCoverage returns a sentence that says which series a "complete" result covers.
+func (r *comparison) describeCoverage(report *verify.Report) string {
 	if r.IsSet("match") {
 		return "That covers the series that match."
 	}

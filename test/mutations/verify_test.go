@@ -50,8 +50,8 @@ var ofVerify = []mutation{
 	{
 		name:     "a gap gets a series that its sides lack",
 		file:     tools + "absence/side.go",
-		old:      `s.isLacking[key] = true`,
-		new:      `metric.lackedFor = 0`,
+		old:      `s.isMissing[key] = true`,
+		new:      `metric.missingFor = 0`,
 		caughtBy: in(tools+"absence", "VerdictsInAListedGap"),
 	},
 	{
@@ -64,7 +64,7 @@ var ofVerify = []mutation{
 	{
 		name:     "a stuck shard passes for an old filter",
 		file:     tools + "absence/rules.go",
-		old:      ` && !g.hasLackEnded`,
+		old:      ` && !g.hasRecoveredSeries`,
 		new:      ``,
 		caughtBy: in(tools+"absence", "VerdictsInAListedGap"),
 	},
@@ -141,8 +141,8 @@ var ofVerify = []mutation{
 	{
 		name:     "time that no server has resolves a finding",
 		file:     "cmd/internal/proof/findings.go",
-		old:      `mended.within(g.Scraped...)`,
-		new:      `mended.within(since(g.Scraped[0].From))`,
+		old:      `resolved.within(g.Scraped...)`,
+		new:      `resolved.within(since(g.Scraped[0].From))`,
 		caughtBy: in("cmd/internal/proof", "WhatRunsProve"),
 	},
 	{

@@ -59,26 +59,26 @@ func (p *Proof) addSpan(added fsm.ProofSpan) {
 	p.Compared = spans
 }
 
-// provenSpan returns the newest part of the compared time that contains neither a finding nor a gap.
+// verifiedSpan returns the newest part of the compared time that contains neither a finding nor a gap.
 //
 // Suppose an operator verifies the last hour at noon. That hour lies beyond SettledTo, and the next nightly run will
 // join it to the preceding weeks. Until then, it must not replace those weeks as the verified period.
-func (p *Proof) provenSpan() (proven fsm.ProofSpan) {
-	lacking := periodsOf(p.Unmended)
+func (p *Proof) verifiedSpan() (verified fsm.ProofSpan) {
+	missing := periodsOf(p.Unmended)
 	for i := range p.gaps {
 		if g := &p.gaps[i]; g.Group == nil || len(p.Groups) == 0 || slices.Contains(p.Groups, keyOf(*g.Group)) {
-			lacking = append(lacking, g.Missing...)
+			missing = append(missing, g.Missing...)
 		}
 	}
-	lacking = lacking.widened()
+	missing = missing.widened()
 	for _, span := range p.Compared {
-		if span.From > p.SettledTo && proven.To != 0 {
+		if span.From > p.SettledTo && verified.To != 0 {
 			break
 		}
-		if parts := (periods{span.Period}).without(lacking...); len(parts) > 0 {
-			proven = span
-			proven.Period = parts[len(parts)-1]
+		if parts := (periods{span.Period}).without(missing...); len(parts) > 0 {
+			verified = span
+			verified.Period = parts[len(parts)-1]
 		}
 	}
-	return proven
+	return verified
 }

@@ -53,19 +53,19 @@ func (p *Proof) Due(now time.Time, known fsm.Period, every time.Duration) (due f
 	return due, due.From < due.To
 }
 
-// lookMax is the longest period that one recheck of findings covers.
-const lookMax = 2 * hour
+// recheckMax is the longest period that one recheck of findings covers.
+const recheckMax = 2 * hour
 
 // Looks returns the runs that would recheck the open findings, newest first. It omits time beyond fsm.VerifyReach,
 // because servers retain little more than a week of data.
-func (p *Proof) Looks(known fsm.Period) (looks []fsm.ProofFinding) {
+func (p *Proof) Looks(known fsm.Period) (rechecks []fsm.ProofFinding) {
 	kept := fsm.Period{From: known.To - fsm.VerifyReach.Milliseconds(), To: known.To}
 	for _, f := range slices.Backward(p.Open()) {
 		whole := periods{f.Period}.widened().within(kept).enclosure()
-		for to := whole.To; to > whole.From; to -= lookMax {
-			f.Period = fsm.Period{From: max(to-lookMax, whole.From), To: to}
-			looks = append(looks, f)
+		for to := whole.To; to > whole.From; to -= recheckMax {
+			f.Period = fsm.Period{From: max(to-recheckMax, whole.From), To: to}
+			rechecks = append(rechecks, f)
 		}
 	}
-	return looks
+	return rechecks
 }

@@ -24,7 +24,7 @@ func (p *Proof) Open() []fsm.ProofFinding {
 
 // dismissedGaps returns the periods in which a group may be missing samples because of gaps that an operator has
 // acknowledged or skipped.
-func (p *Proof) dismissedGaps(group uint64) (lacking periods) {
+func (p *Proof) dismissedGaps(group uint64) (missing periods) {
 	for i := range p.gaps {
 		g := &p.gaps[i]
 		if g.Group != nil && !mayBeSame(keyOf(*g.Group), group) {
@@ -32,11 +32,11 @@ func (p *Proof) dismissedGaps(group uint64) (lacking periods) {
 		}
 		if described := api.NewGap(g); described.IsDismissed() && g.From != 0 {
 			for _, part := range g.Missing {
-				lacking = append(lacking, fsm.Period{From: part.From - p.Delay - g.Interval, To: part.To + g.Interval})
+				missing = append(missing, fsm.Period{From: part.From - p.Delay - g.Interval, To: part.To + g.Interval})
 			}
 		}
 	}
-	return lacking.widened()
+	return missing.widened()
 }
 
 func mayBeSame(group, other uint64) bool {
@@ -89,33 +89,33 @@ func Flags(s fsm.ProofSelection) (flags []string) {
 	return flags
 }
 
-func (p *Proof) mend(r *Run) (hasMended bool) {
+func (p *Proof) resolveFindings(r *Run) (hasResolved bool) {
 	var kept []fsm.ProofFinding
 	for _, f := range p.Unmended {
-		mended := r.mendedPartsOf(f)
-		hasMended = hasMended || len(mended) > 0
-		kept = appendParts(kept, f, periods{f.Period}.without(mended...))
+		resolved := r.resolvedPartsOf(f)
+		hasResolved = hasResolved || len(resolved) > 0
+		kept = appendParts(kept, f, periods{f.Period}.without(resolved...))
 	}
 	p.Unmended = kept
-	return hasMended
+	return hasResolved
 }
 
-// mendedPartsOf returns the parts of f that the run has resolved: it would have detected f there, and found nothing. A
-// run cannot resolve time that no server retains any more, or anything if it did not read all servers.
-func (r *Run) mendedPartsOf(f fsm.ProofFinding) periods {
+// resolvedPartsOf returns the parts of f that the run has resolved: it would have detected f there, and found nothing.
+// A run cannot resolve time that no server retains any more, or anything if it did not read all servers.
+func (r *Run) resolvedPartsOf(f fsm.ProofFinding) periods {
 	groups := slices.DeleteFunc(slices.Clone(r.ByGroup), func(g Group) bool { return !mayBeSame(keyOf(g.ID), f.Group) })
 	if r.Selection.LacksServers || len(groups) == 0 || f.Group == 0 && r.OnlyMends {
 		return nil
 	}
-	mended := periods{f.Period}.within(r.Period)
+	resolved := periods{f.Period}.within(r.Period)
 	for _, g := range groups {
 		if !covers(r.selectionOf(&g), f.FoundBy) {
 			return nil
 		}
-		lacking := periods(slices.Concat(g.Findings, g.Skipped, g.Waiting)).widened()
-		mended = mended.within(g.Scraped...).without(lacking...)
+		missing := periods(slices.Concat(g.Findings, g.Skipped, g.Waiting)).widened()
+		resolved = resolved.within(g.Scraped...).without(missing...)
 	}
-	return mended
+	return resolved
 }
 
 func (p *Proof) addFindings(r *Run) {

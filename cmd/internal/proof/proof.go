@@ -27,7 +27,7 @@ func Load(state *fsm.FSM, destination string) *Proof {
 	p.Compared = slices.Clone(p.Compared)
 	p.Unmended = slices.Clone(p.Unmended)
 	if p.Revision == 0 {
-		p.inherit()
+		p.convertFromLevel7()
 	}
 	return p
 }
@@ -39,8 +39,8 @@ func (p *Proof) readGaps(state *fsm.FSM) {
 	})
 }
 
-// inherit converts a record that was written at feature level 7.
-func (p *Proof) inherit() {
+// convertFromLevel7 converts a record that was written at feature level 7.
+func (p *Proof) convertFromLevel7() {
 	p.SettledTo = p.CheckedTo
 	if p.Last.Result == fsm.VerifyWaiting && !p.Last.IsNarrowed {
 		p.AwaitedTo = p.Last.Period.To
@@ -55,10 +55,10 @@ func (p *Proof) inherit() {
 
 // Summary returns the verified period and the open findings, computed from the recorded runs and the current gaps.
 func (p *Proof) Summary() fsm.Verification {
-	v, proven := p.Verification, p.provenSpan()
-	v.Proven = proven.Period
-	v.ProvenGroups = proven.Groups
-	v.IsEverySeries = proven.IsEverySeries
+	v, verified := p.Verification, p.verifiedSpan()
+	v.Proven = verified.Period
+	v.ProvenGroups = verified.Groups
+	v.IsEverySeries = verified.IsEverySeries
 	v.Findings = periodsOf(p.Open()).enclosure()
 	return v
 }
@@ -123,8 +123,8 @@ func (p *Proof) add(r Run, every time.Duration) (isChanged bool) {
 	for i := range r.ByGroup {
 		r.ByGroup[i].awaitSources(r.Time)
 	}
-	hasMended := p.mend(&r)
-	if r.OnlyMends && !hasMended {
+	hasResolved := p.resolveFindings(&r)
+	if r.OnlyMends && !hasResolved {
 		return false
 	}
 	if !r.OnlyMends {

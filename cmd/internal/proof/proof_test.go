@@ -242,8 +242,8 @@ func TestChangesAtOnceAreBothKept(t *testing.T) {
 func TestWhichRunsCount(t *testing.T) {
 	both := []string{"a", "b"}
 	for _, c := range []struct {
-		want  string
-		asked proof.Request
+		want    string
+		request proof.Request
 	}{
 		{"whole", proof.Request{QueryURL: "lts", Servers: both}},
 		{"whole", proof.Request{QueryURL: "lts", Servers: both, Match: []string{`{__name__!=""}`}}},
@@ -254,9 +254,9 @@ func TestWhichRunsCount(t *testing.T) {
 		{"none", proof.Request{QueryURL: "lts", Servers: both, Tenant: "other"}},
 	} {
 		got := "none"
-		if r := proof.NewRun(c.asked, &config.Verify{Prometheus: both, QueryURL: "lts"}); r != nil {
+		if r := proof.NewRun(c.request, &config.Verify{Prometheus: both, QueryURL: "lts"}); r != nil {
 			got = map[bool]string{true: "narrowed", false: "whole"}[r.IsNarrowed]
 		}
-		expect.Equal(t, fmt.Sprint(c.asked), got, c.want)
+		expect.Equal(t, fmt.Sprint(c.request), got, c.want)
 	}
 }

@@ -45,17 +45,17 @@ type Request struct {
 
 // NewRun returns an empty run. It returns nil if the request names a storage other than the one
 // configured for the destination.
-func NewRun(asked Request, configured *config.Verify) *Run {
-	isConfigured := configured.QueryURL != "" && cmp.Or(configured.Destination, asked.Destination) == asked.Destination
-	if isConfigured && (asked.QueryURL != configured.QueryURL || asked.Tenant != configured.Tenant) {
+func NewRun(request Request, configured *config.Verify) *Run {
+	isConfigured := configured.QueryURL != "" && cmp.Or(configured.Destination, request.Destination) == request.Destination
+	if isConfigured && (request.QueryURL != configured.QueryURL || request.Tenant != configured.Tenant) {
 		return nil
 	}
-	s := fsm.ProofSelection{Ignore: asked.Ignore, LacksServers: !isSubset(configured.Prometheus, asked.Servers)}
-	if !slices.ContainsFunc(asked.Match, selectsAll) {
-		s.Match = asked.Match
+	s := fsm.ProofSelection{Ignore: request.Ignore, LacksServers: !isSubset(configured.Prometheus, request.Servers)}
+	if !slices.ContainsFunc(request.Match, selectsAll) {
+		s.Match = request.Match
 	}
 	return &Run{Selection: s, VerifyRun: fsm.VerifyRun{
-		Destination: asked.Destination, Result: fsm.VerifyFailed, IsNarrowed: len(s.Match)+len(s.Ignore) > 0 || s.LacksServers,
+		Destination: request.Destination, Result: fsm.VerifyFailed, IsNarrowed: len(s.Match)+len(s.Ignore) > 0 || s.LacksServers,
 	}}
 }
 
@@ -72,13 +72,13 @@ func isSubset(some, all []string) bool {
 
 func keyOf(id fsm.GroupID) uint64 { return xxh3.HashString(id.Tenant+"\xff"+id.Name) | exactBit }
 
-// sourcesKeep is how long a server keeps retrying samples that it cannot send.
-const sourcesKeep = 2 * hour
+// sourceRetryMax is how long a server keeps retrying samples that it cannot send.
+const sourceRetryMax = 2 * hour
 
 // awaitSources classifies the holes that are newer than what the sources have sent. A server that is cut off at 01:50
 // delivers those minutes after the nightly run, so they count as waiting. After two hours they become a finding.
 func (g *Group) awaitSources(now int64) {
-	awaited := since(now - sourcesKeep)
+	awaited := since(now - sourceRetryMax)
 	g.Findings = append(periods(g.Unsent).without(awaited), g.Findings...)
 	g.Waiting = append(periods(g.Unsent).within(awaited), g.Waiting...)
 }

@@ -82,8 +82,8 @@ func (c change) rewritten() (names []string) {
 	return names
 }
 
-// lacked returns the labels that the series did not have earlier.
-func (c change) lacked() (names []string) {
+// added returns the labels that the series did not have earlier.
+func (c change) added() (names []string) {
 	for _, l := range c {
 		if l.how == hadValue && l.earlier == "" {
 			names = append(names, l.name)

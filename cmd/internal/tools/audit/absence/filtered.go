@@ -39,11 +39,11 @@ func (f *filters) findNeverStored(ctx context.Context, absences []*compare.Absen
 		}
 	}
 	for moment, list := range toCheck {
-		lacking, err := f.lackingAt(ctx, list, moment)
+		missing, err := f.missingAt(ctx, list, moment)
 		if err != nil {
 			return nil, err
 		}
-		never = append(never, lacking...)
+		never = append(never, missing...)
 	}
 	return never, nil
 }
@@ -71,14 +71,14 @@ type filterSigns struct {
 }
 
 func (f *filters) signsOfFilter(ctx context.Context, a *compare.Absence) (signs filterSigns, err error) {
-	if err := f.lookWithin(ctx, a, &signs); err != nil || signs.isFiltered {
+	if err := f.checkWithin(ctx, a, &signs); err != nil || signs.isFiltered {
 		return signs, err
 	}
-	if err := f.lookAround(ctx, a, f.momentsBefore(a.Lacking.From), &signs); err != nil {
+	if err := f.checkAround(ctx, a, f.momentsBefore(a.Lacking.From), &signs); err != nil {
 		return signs, err
 	}
 	if !a.IsStoredAfter {
-		if err := f.lookAround(ctx, a, f.momentsAfter(a.Lacking.To), &signs); err != nil {
+		if err := f.checkAround(ctx, a, f.momentsAfter(a.Lacking.To), &signs); err != nil {
 			return signs, err
 		}
 	}
@@ -127,27 +127,28 @@ func (f *filters) momentsAfter(t int64) (moments []compare.Period) {
 	}
 }
 
-// lookWithin checks which metrics of the job are stored near the start, the middle and the end of an absence.
-func (f *filters) lookWithin(ctx context.Context, a *compare.Absence, signs *filterSigns) error {
+// checkWithin checks which metrics of the job are stored near the start, the middle and the end of an absence.
+func (f *filters) checkWithin(ctx context.Context, a *compare.Absence, signs *filterSigns) error {
 	inner := compare.Within(a.Series.Samples, a.Lacking.Widen(-f.edgeBlur()-f.momentLength()))
 	if len(inner) == 0 {
-		return f.lookWithinShort(ctx, a, signs)
+		return f.checkWithinShort(ctx, a, signs)
 	}
 	for _, i := range []int{0, len(inner) / 2, len(inner) - 1} {
 		metrics, err := f.jobs.storedAt(ctx, a, f.moment(inner[i].T/f.momentLength()))
 		if err != nil {
 			return err
 		}
-		f.weigh(a, metrics, signs)
+		f.updateSigns(a, metrics, signs)
 	}
 	return nil
 }
 
-// lookWithinShort is lookWithin for an absence of a few minutes, in which no whole moment is far enough from the edges.
-func (f *filters) lookWithinShort(ctx context.Context, a *compare.Absence, signs *filterSigns) error {
+// checkWithinShort is checkWithin for an absence of a few minutes, in which no whole moment is far enough from the
+// edges.
+func (f *filters) checkWithinShort(ctx context.Context, a *compare.Absence, signs *filterSigns) error {
 	middle := (a.Lacking.From + a.Lacking.To) / 2
 	metrics, err := f.jobs.storedAt(ctx, a, compare.Period{From: middle, To: middle + 1}.Widen(a.Series.Interval()/2))
-	f.weigh(a, metrics, signs)
+	f.updateSigns(a, metrics, signs)
 	// A pod that starts in the last seconds of a gap misses a scrape or two, while other pods and jobs
 	// are stored again.
 	if a.Lacking.Length() < 2*f.edgeBlur() && a.IsStoredAfter {
@@ -157,8 +158,8 @@ func (f *filters) lookWithinShort(ctx context.Context, a *compare.Absence, signs
 	return err
 }
 
-// weigh updates signs, given the job's metrics that are stored at a time when the series of a is not.
-func (f *filters) weigh(a *compare.Absence, metrics metricSet, signs *filterSigns) {
+// updateSigns updates signs, given the job's metrics that are stored at a time when the series of a is not.
+func (f *filters) updateSigns(a *compare.Absence, metrics metricSet, signs *filterSigns) {
 	if len(metrics) > 0 && !metrics.has(a.Series) {
 		signs.lacksMetric = true
 	}
@@ -173,9 +174,9 @@ func (f *filters) hasWholeMetric(a *compare.Absence, metrics metricSet) bool {
 	return metrics.has(a.Series) && (metrics["up"] || !f.sendsUp(a.Series.Job()))
 }
 
-// lookAround checks the job at the given moments outside an absence, until it finds the metric stored.
-func (f *filters) lookAround(ctx context.Context, a *compare.Absence, moments []compare.Period, signs *filterSigns) error {
-	moments, err := f.fromEdgeOfGap(ctx, a, moments)
+// checkAround checks the job at the given moments outside an absence, until it finds the metric stored.
+func (f *filters) checkAround(ctx context.Context, a *compare.Absence, moments []compare.Period, signs *filterSigns) error {
+	moments, err := f.startAtEdgeOfGap(ctx, a, moments)
 	if err != nil {
 		return err
 	}
@@ -203,12 +204,12 @@ func (f *filters) lookAround(ctx context.Context, a *compare.Absence, moments []
 	return nil
 }
 
-// fromEdgeOfGap replaces the leading moments in which nothing of the job is stored with the nearest
+// startAtEdgeOfGap replaces the leading moments in which nothing of the job is stored with the nearest
 // moment in which something is.
 //
 // Suppose the storage's data starts at 10:20, and a filter was relaxed at 10:23. Checks at 10:18 and 10:26 would miss
 // the filter, although a window that includes those three minutes detects it.
-func (f *filters) fromEdgeOfGap(ctx context.Context, a *compare.Absence, moments []compare.Period) ([]compare.Period, error) {
+func (f *filters) startAtEdgeOfGap(ctx context.Context, a *compare.Absence, moments []compare.Period) ([]compare.Period, error) {
 	for i, moment := range moments {
 		metrics, err := f.jobs.storedAt(ctx, a, moment)
 		if err != nil {
@@ -244,8 +245,8 @@ func (f *filters) findEdge(ctx context.Context, a *compare.Absence, without, wit
 	return with, nil
 }
 
-// lackingAt returns the absences whose series exists on its server throughout moment, but is not in the storage.
-func (f *filters) lackingAt(ctx context.Context, absences []*compare.Absence, moment compare.Period) ([]*compare.Absence, error) {
+// missingAt returns the absences whose series exists on its server throughout moment, but is not in the storage.
+func (f *filters) missingAt(ctx context.Context, absences []*compare.Absence, moment compare.Period) ([]*compare.Absence, error) {
 	v, err := f.reader.ReadSparse(ctx, seriesOf(absences), moment.Widen(f.edgeBlur()), 0)
 	if err != nil {
 		return nil, err

@@ -16,16 +16,16 @@ type Gaps struct {
 	// NeedsSide is set if the run is about a specific gap. Nothing is then sent for a gap without a side (stored data
 	// next to it). Other runs may be importing history into a storage that has no data for that time.
 	NeedsSide bool
-	// Asked is the requested period of a refill, and Named is the gap that it was started for. Either may be zero.
-	Asked, Named compare.Period
-	IsUnattended bool
+	// Requested is the requested period of a refill, and Named is the gap that it was started for. Either may be zero.
+	Requested, Named compare.Period
+	IsUnattended     bool
 }
 
 // raggedEdge returns how far apart the series of a group may stop or resume at the edges of a gap.
 func raggedEdge(interval int64) int64 { return compare.ShardsApart + interval }
 
-// lookLength returns how far the sides of a gap extend from it.
-func lookLength(interval int64) int64 {
+// sideLength returns how far the sides of a gap extend from it.
+func sideLength(interval int64) int64 {
 	return raggedEdge(interval) + max(2*minute, 4*interval) + interval
 }
 
@@ -36,16 +36,16 @@ func delayOf(a *compare.Absence) compare.Delay { return a.Series.Delay }
 func (j *Judge) decideUnrelated(
 	ctx context.Context, absences []*compare.Absence, judged compare.Period, interval int64, out verdicts,
 ) error {
-	asked := j.gaps.Asked
-	earlier := slices.DeleteFunc(slices.Clone(absences), func(a *compare.Absence) bool { return a.Lacking.From >= asked.From })
+	requested := j.gaps.Requested
+	earlier := slices.DeleteFunc(slices.Clone(absences), func(a *compare.Absence) bool { return a.Lacking.From >= requested.From })
 	starts, err := j.findLossStarts(ctx, earlier, interval)
-	if err != nil || judged.From >= asked.From {
+	if err != nil || judged.From >= requested.From {
 		return err
 	}
 	for _, a := range earlier {
-		before := compare.Period{To: cmp.Or(starts[a], asked.From)}
-		for _, p := range compare.Subtract([]compare.Period{before}, []compare.Period{a.Series.Delay.Shift(asked)}) {
-			out.add(a, compare.Verdict{Period: p, Kind: compare.Unrelated, Reason: compare.BeforeAskedPeriod})
+		before := compare.Period{To: cmp.Or(starts[a], requested.From)}
+		for _, p := range compare.Subtract([]compare.Period{before}, []compare.Period{a.Series.Delay.Shift(requested)}) {
+			out.add(a, compare.Verdict{Period: p, Kind: compare.Unrelated, Reason: compare.BeforeRequestedPeriod})
 		}
 	}
 	return nil
@@ -55,8 +55,8 @@ func (j *Judge) decideUnrelated(
 func (j *Judge) findLossStarts(
 	ctx context.Context, absences []*compare.Absence, interval int64,
 ) (map[*compare.Absence]int64, error) {
-	asked, named := j.gaps.Asked, j.gaps.Named
-	if !asked.Has(named.From - compare.ShardsApart) { // no gap is named, or --since leaves its beginning out
+	requested, named := j.gaps.Requested, j.gaps.Named
+	if !requested.Has(named.From - compare.ShardsApart) { // no gap is named, or --since leaves its beginning out
 		return nil, nil
 	}
 	starts := map[*compare.Absence]int64{}
@@ -70,7 +70,7 @@ func (j *Judge) findLossStarts(
 			if j.gaps.IsUnattended { // the sides explain nothing beyond themselves, and those of a delayed series lie earlier
 				start = max(start, delayed.withSides().From)
 			}
-			starts[a] = min(start, asked.From)
+			starts[a] = min(start, requested.From)
 		}
 	}
 	j.mu.Lock()

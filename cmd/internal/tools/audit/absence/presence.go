@@ -24,7 +24,7 @@ type presence struct {
 // findPresence checks whether the group is stored in p. It queries some of the group's own series, because its common
 // labels alone would also match other groups.
 func findPresence(ctx context.Context, reader Reader, servers int, p compare.Period) (presence, error) {
-	found, err := askWitnesses(ctx, reader, servers, p, fetch.IsUp)
+	found, err := queryWitnesses(ctx, reader, servers, p, fetch.IsUp)
 	if err != nil || len(found.times) > 0 {
 		return found, err
 	}
@@ -33,11 +33,11 @@ func findPresence(ctx context.Context, reader Reader, servers int, p compare.Per
 	if len(found.instances) > 0 {
 		others = fetch.OneOf(model.InstanceLabel, found.instances...)
 	}
-	return askWitnesses(ctx, reader, servers, p, others)
+	return queryWitnesses(ctx, reader, servers, p, others)
 }
 
-// askWitnesses queries the storage for a few matching series of each job and metric.
-func askWitnesses(ctx context.Context, reader Reader, servers int, p compare.Period, matcher *labels.Matcher) (found presence, _ error) {
+// queryWitnesses queries the storage for a few matching series of each job and metric.
+func queryWitnesses(ctx context.Context, reader Reader, servers int, p compare.Period, matcher *labels.Matcher) (found presence, _ error) {
 	var all []int
 	for server := range servers {
 		var witnesses []compare.Series

@@ -27,7 +27,7 @@ func (l loss) timestamps() compare.Period { return l.delay.Shift(l.gap) }
 func (l loss) withEdges() compare.Period { return l.timestamps().Widen(raggedEdge(l.step)) }
 
 func (l loss) withSides() compare.Period {
-	return l.timestamps().Union(l.gap).Widen(lookLength(l.step))
+	return l.timestamps().Union(l.gap).Widen(sideLength(l.step))
 }
 
 // withRestart extends the loss to the end of the gap. Prometheus sends no sample whose timestamp is older than the
@@ -57,10 +57,10 @@ type gapRecord struct {
 	isDismissed  bool // an operator has skipped or acknowledged the beginning of the gap
 
 	hasSideBefore bool
-	// hasLackEnded is set if some series is missing before the gap and stored after it. In that case a shard was stuck
-	// or a rule has changed, so series that are missing on the earlier side do not show that the later side's filter
-	// already applied.
-	hasLackEnded bool
+	// hasRecoveredSeries is set if some series is missing before the gap and stored after it. In that case a shard was
+	// stuck or a rule has changed, so series that are missing on the earlier side do not show that the later side's
+	// filter already applied.
+	hasRecoveredSeries bool
 	// mayStillResume is set while the first timestamps after the gap have not been scraped yet.
 	mayStillResume bool
 }

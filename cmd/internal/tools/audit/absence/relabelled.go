@@ -103,7 +103,7 @@ func (s *search) queryEarlier(ctx context.Context, v *compare.View, c change, p 
 		absences[key].Versions = append(absences[key].Versions, &series)
 	}
 	rewritten := c.rewritten()
-	stored, err := s.reader.QueryStored(ctx, fetch.Query{Period: p, IsNarrow: v.IsSparse, Without: c.lacked()}, wanted, rewritten...)
+	stored, err := s.reader.QueryStored(ctx, fetch.Query{Period: p, IsNarrow: v.IsSparse, Without: c.added()}, wanted, rewritten...)
 	if err != nil {
 		return nil, err
 	}

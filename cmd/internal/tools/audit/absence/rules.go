@@ -147,7 +147,7 @@ func (g *gapRecord) mayBeFiltered(r *record, side int, isStoredBefore bool) bool
 	if r.sides[side].isStored || !r.sides[side].isPartlyStored {
 		return false
 	}
-	isKnownToPass := isStoredBefore && r.sides[0].isPartlyStored && !g.hasLackEnded
+	isKnownToPass := isStoredBefore && r.sides[0].isPartlyStored && !g.hasRecoveredSeries
 	return !isKnownToPass
 }
 

@@ -44,7 +44,7 @@ func onlyAfterGap(r *record)  { r.Lacking = compare.Period{From: testGap.To, To:
 func unattended(g *gapRecord) { g.isUnattended = true }
 func dismissed(g *gapRecord)  { g.isDismissed = true }
 func emptied(g *gapRecord)    { g.hasSideBefore = false }
-func lackEnded(g *gapRecord)  { g.hasLackEnded = true }
+func lackEnded(g *gapRecord)  { g.hasRecoveredSeries = true }
 func recent(g *gapRecord)     { g.mayStillResume = true }
 func delayed(g *gapRecord)    { g.delay = compare.Delay{Min: 10 * minute, Max: 10 * minute} }
 

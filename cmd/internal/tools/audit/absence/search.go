@@ -57,7 +57,7 @@ func (s *search) run(ctx context.Context, absences []compare.Absence, seen compa
 		s.found = s.found.with(r)
 	}
 	for _, ofJob := range compare.GroupBy(chosen, jobOfAbsence) {
-		if err := s.lookBeyond(ctx, ofJob, seen); err != nil {
+		if err := s.searchBeyondView(ctx, ofJob, seen); err != nil {
 			return err
 		}
 	}
@@ -94,11 +94,11 @@ func (s *search) chooseAbsences(absences []compare.Absence) (chosen []*compare.A
 	return chosen
 }
 
-// lookBeyond follows a job's absences outside the view to search for substitutes there.
+// searchBeyondView follows a job's absences outside the view to search for substitutes there.
 //
 // Suppose the labels changed at noon, and there was a gap from 9:00 to 10:00. With --since 9:10 --until 9:50, the view
 // contains neither the current series nor their substitutes, but the verdict must be the same as for the whole day.
-func (s *search) lookBeyond(ctx context.Context, absences []*compare.Absence, seen compare.Period) error {
+func (s *search) searchBeyondView(ctx context.Context, absences []*compare.Absence, seen compare.Period) error {
 	job := absences[0].Series.Job()
 	var before, after []*compare.Absence
 	for _, a := range absences {
@@ -124,24 +124,24 @@ func (s *search) lookBeyond(ctx context.Context, absences []*compare.Absence, se
 	return err
 }
 
-// lookLengthMax is how much of each step beyond a view is read.
-const lookLengthMax = 20 * minute
+// stepReadMax is how much of each step beyond a view is read.
+const stepReadMax = 20 * minute
 
 // follow reads the steps in order until the absences end or substitutes are found. It returns the period over which the
 // absences extend.
 func (s *search) follow(ctx context.Context, absences []*compare.Absence, steps []compare.Period) (compare.Period, error) {
 	whole := spanOfAbsences(absences)
-	for _, look := range steps {
+	for _, period := range steps {
 		if len(absences) == 0 {
 			break
 		}
-		isBackward := look.From < whole.From
+		isBackward := period.From < whole.From
 		if isBackward {
-			look.From = max(look.From, look.To-lookLengthMax)
+			period.From = max(period.From, period.To-stepReadMax)
 		} else {
-			look.To = min(look.To, look.From+lookLengthMax)
+			period.To = min(period.To, period.From+stepReadMax)
 		}
-		v, err := s.reader.ReadSparse(ctx, seriesOf(absences), look, 0)
+		v, err := s.reader.ReadSparse(ctx, seriesOf(absences), period, 0)
 		if err != nil {
 			return whole, err
 		}
@@ -152,7 +152,7 @@ func (s *search) follow(ctx context.Context, absences []*compare.Absence, steps 
 			}
 		}
 		whole = whole.Union(spanOfAbsences(continued))
-		found, err := s.findRelabellings(ctx, continued, look)
+		found, err := s.findRelabellings(ctx, continued, period)
 		for _, r := range found {
 			r.period = whole
 			s.found = s.found.with(r)
@@ -282,6 +282,6 @@ func (s *search) isSubstituteWithoutValues(ctx context.Context, c *candidate) (b
 			site.Del(l.Name)
 		}
 	})
-	metrics, err := s.jobs.queryMetrics(ctx, series.Job(), site.Labels(), s.facts.StoredIn, c.change.lacked()...)
+	metrics, err := s.jobs.queryMetrics(ctx, series.Job(), site.Labels(), s.facts.StoredIn, c.change.added()...)
 	return len(metrics) == 0, err
 }

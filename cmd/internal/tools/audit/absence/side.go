@@ -22,17 +22,17 @@ type side struct {
 	current  []int // the servers whose scrapes are stored
 	interval int64
 
-	metrics   map[compare.JobMetric]*metricBeside
-	isLacking map[uint64]bool // by the hash of a series' labels
-	lacksJob  map[string]bool // most of its metrics, or all
-	delayed   map[compare.Delay]*side
+	metrics      map[compare.JobMetric]*metricOnSide
+	isMissing    map[uint64]bool // by the hash of a series' labels
+	isJobMissing map[string]bool // most of its metrics, or all
+	delayed      map[compare.Delay]*side
 }
 
 // at returns a side with the same settings for period p, with empty caches.
 func (s *side) at(p compare.Period) *side {
 	return &side{
 		Period: p, reader: s.reader, jobs: s.jobs, current: s.current, interval: s.interval,
-		metrics: map[compare.JobMetric]*metricBeside{}, isLacking: map[uint64]bool{}, lacksJob: map[string]bool{},
+		metrics: map[compare.JobMetric]*metricOnSide{}, isMissing: map[uint64]bool{}, isJobMissing: map[string]bool{},
 		delayed: map[compare.Delay]*side{},
 	}
 }
@@ -53,16 +53,16 @@ func (s *side) withDelay(d compare.Delay, gap compare.Period) *side {
 	return s.delayed[d]
 }
 
-// metricBeside is what a side shows of a job's metric.
-type metricBeside struct {
-	scraped   compare.Period // encloses the current server's samples
-	isStored  bool           // at least one of its series is stored
-	lackedFor int64          // the total time for which its unstored series were scraped
+// metricOnSide is what a side shows of a job's metric.
+type metricOnSide struct {
+	scraped    compare.Period // encloses the current server's samples
+	isStored   bool           // at least one of its series is stored
+	missingFor int64          // the total time for which its unstored series were scraped
 }
 
-// isLasting reports whether something that was scraped for length cannot be absent by chance. That takes a minute, or
-// the whole side if the side is shorter.
-func (s *side) isLasting(length int64) bool {
+// isLongEnough reports whether something that was scraped for length cannot be absent by chance. That takes a minute,
+// or the whole side if the side is shorter.
+func (s *side) isLongEnough(length int64) bool {
 	return length > 0 && length >= min(minute, s.Length()-2*s.interval)
 }
 
@@ -86,7 +86,7 @@ func (s *side) compareMetrics(ctx context.Context, absences []*compare.Absence) 
 		}
 	}
 	for _, a := range absences {
-		if metric := s.metricOf(a); metric.isStored || s.isLasting(metric.scraped.Length()) {
+		if metric := s.metricOf(a); metric.isStored || s.isLongEnough(metric.scraped.Length()) {
 			continue
 		}
 		if err := s.surveyJob(ctx, a); err != nil {
@@ -96,13 +96,13 @@ func (s *side) compareMetrics(ctx context.Context, absences []*compare.Absence) 
 	return nil
 }
 
-func (s *side) metricOf(a *compare.Absence) *metricBeside { return s.metrics[a.Series.JobMetric()] }
+func (s *side) metricOf(a *compare.Absence) *metricOnSide { return s.metrics[a.Series.JobMetric()] }
 
 // surveyJob records whether most metrics of the job of a are missing from the storage. If so, the job is dropped or
 // behind an allow-list, and a metric that appears only within the gap is not wanted either.
 func (s *side) surveyJob(ctx context.Context, a *compare.Absence) error {
 	job := a.Series.Job()
-	if _, isKnown := s.lacksJob[job]; isKnown {
+	if _, isKnown := s.isJobMissing[job]; isKnown {
 		return nil
 	}
 	stored, err := s.jobs.queryMetrics(ctx, job, s.jobs.labelsOfJob(a), s.Period)
@@ -110,14 +110,14 @@ func (s *side) surveyJob(ctx context.Context, a *compare.Absence) error {
 		return err
 	}
 	delete(stored, anyOfGroup)
-	lacking := map[string]bool{}
+	missing := map[string]bool{}
 	err = s.scan(ctx, func(series compare.Series) {
-		if !stored.has(&series) && s.isLasting(compare.SpanOf(series.Samples).Length()) {
-			lacking[series.Metric()] = true
+		if !stored.has(&series) && s.isLongEnough(compare.SpanOf(series.Samples).Length()) {
+			missing[series.Metric()] = true
 		}
 	}, fetch.OneOf(model.JobLabel, job))
 	if err == nil {
-		s.lacksJob[job] = len(lacking) > len(stored)
+		s.isJobMissing[job] = len(missing) > len(stored)
 	}
 	return err
 }
@@ -128,9 +128,9 @@ const surveyBatch = 5000
 // surveyMetrics compares servers and storage for all series of the absences' metrics. The absences must
 // belong to one job.
 func (s *side) surveyMetrics(ctx context.Context, absences []*compare.Absence) error {
-	job, found := absences[0].Series.Job(), map[string]*metricBeside{}
+	job, found := absences[0].Series.Job(), map[string]*metricOnSide{}
 	for _, a := range absences {
-		found[a.Series.Metric()] = &metricBeside{}
+		found[a.Series.Metric()] = &metricOnSide{}
 	}
 	var batch []compare.Series
 	var queryErr error
@@ -156,7 +156,7 @@ func (s *side) surveyMetrics(ctx context.Context, absences []*compare.Absence) e
 	return nil
 }
 
-func (s *side) compareBatch(ctx context.Context, batch []compare.Series, found map[string]*metricBeside) error {
+func (s *side) compareBatch(ctx context.Context, batch []compare.Series, found map[string]*metricOnSide) error {
 	stored, err := queryLast(ctx, s.reader, s.Period, batch)
 	if err != nil {
 		return err
@@ -168,8 +168,8 @@ func (s *side) compareBatch(ctx context.Context, batch []compare.Series, found m
 			metric.isStored = true
 			continue
 		}
-		metric.lackedFor += scraped.Length()
-		s.isLacking[key] = true
+		metric.missingFor += scraped.Length()
+		s.isMissing[key] = true
 	}
 	return nil
 }
@@ -188,12 +188,13 @@ func (s *side) scan(ctx context.Context, visit func(compare.Series), matchers ..
 func (s *side) leavesOut(a *compare.Absence) bool {
 	metric := s.metricOf(a)
 	if metric.isStored {
-		return s.filters(a) && s.isLacking[a.Series.Labels.Hash()]
+		return s.isPartlyFiltered(a) && s.isMissing[a.Series.Labels.Hash()]
 	}
-	return s.isLasting(metric.scraped.Length()) || s.lacksJob[a.Series.Job()]
+	return s.isLongEnough(metric.scraped.Length()) || s.isJobMissing[a.Series.Job()]
 }
 
-// filters reports whether some series of a surveyed metric are stored on this side, and others are filtered out.
-func (s *side) filters(a *compare.Absence) bool {
-	return s.metricOf(a).isStored && s.isLasting(s.metricOf(a).lackedFor)
+// isPartlyFiltered reports whether some series of a surveyed metric are stored on this side, and others are filtered
+// out.
+func (s *side) isPartlyFiltered(a *compare.Absence) bool {
+	return s.metricOf(a).isStored && s.isLongEnough(s.metricOf(a).missingFor)
 }

@@ -19,16 +19,16 @@ type survey struct {
 
 	// mu guards the caches, including those in the sides. It is held while a cache is filled, so that the
 	// data is read only once.
-	mu             sync.Mutex
-	sides          map[compare.Period][]*side // by gap, the earlier side first
-	endedLacks     map[compare.Period]bool    // by gap
-	resumedBuckets map[bucketOfLoss]bool
+	mu              sync.Mutex
+	sides           map[compare.Period][]*side // by gap, the earlier side first
+	recoveredSeries map[compare.Period]bool    // by gap
+	resumedBuckets  map[bucketOfLoss]bool
 }
 
 func newSurvey(reader Reader, facts *Facts, jobs *jobIndex, gaps *Gaps) *survey {
 	return &survey{
 		reader: reader, facts: facts, jobs: jobs, gaps: gaps,
-		sides: map[compare.Period][]*side{}, endedLacks: map[compare.Period]bool{}, resumedBuckets: map[bucketOfLoss]bool{},
+		sides: map[compare.Period][]*side{}, recoveredSeries: map[compare.Period]bool{}, resumedBuckets: map[bucketOfLoss]bool{},
 	}
 }
 
@@ -127,14 +127,14 @@ func (s *survey) readFilters(ctx context.Context, g *gapRecord, sides []*side, r
 		}
 		for _, r := range records {
 			r.sides[i].isLeftOut = side.leavesOut(r.Absence)
-			r.sides[i].isPartlyStored = side.filters(r.Absence)
+			r.sides[i].isPartlyStored = side.isPartlyFiltered(r.Absence)
 		}
 	}
 	endsAmongFiltered := func(r *record) bool {
 		return !r.sides[1].isStored && r.sides[0].isPartlyStored && r.sides[1].isPartlyStored
 	}
 	if len(sides) == 2 && slices.ContainsFunc(records, endsAmongFiltered) {
-		g.hasLackEnded, err = s.hasLackEnded(ctx, g.gap)
+		g.hasRecoveredSeries, err = s.hasRecoveredSeries(ctx, g.gap)
 	}
 	return err
 }

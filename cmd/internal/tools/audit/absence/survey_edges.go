@@ -14,9 +14,9 @@ import (
 // doubtfulInView returns the absences that overlap a loss or its sides, unless the view shows their series stored at
 // both edges of the loss.
 func doubtfulInView(l loss, absences []*compare.Absence) (doubtful []*compare.Absence) {
-	reach, looked := l.withEdges(), l.timestamps().Widen(lookLength(l.step))
+	reach, withSides := l.withEdges(), l.timestamps().Widen(sideLength(l.step))
 	for _, a := range absences {
-		if !isEnclosed(a, reach, l.step) && a.Lacking.Overlaps(looked) {
+		if !isEnclosed(a, reach, l.step) && a.Lacking.Overlaps(withSides) {
 			doubtful = append(doubtful, a)
 		}
 	}

@@ -17,15 +17,15 @@ func (s *survey) sidesOf(ctx context.Context, gap compare.Period, interval int64
 	var before, after []compare.Period // the nearest first
 	for _, free := range compare.Subtract([]compare.Period{{From: s.facts.Oldest, To: s.facts.Now().UnixMilli()}}, s.gaps.Listed) {
 		if free.From < gap.From {
-			free.From = max(free.From, free.To-lookLength(interval))
+			free.From = max(free.From, free.To-sideLength(interval))
 			before = slices.Insert(before, 0, free)
 		} else {
-			free.To = min(free.To, free.From+lookLength(interval))
+			free.To = min(free.To, free.From+sideLength(interval))
 			after = append(after, free)
 		}
 	}
-	for _, looks := range [][]compare.Period{before, after} {
-		found, err := s.findSide(ctx, looks, interval)
+	for _, periods := range [][]compare.Period{before, after} {
+		found, err := s.findSide(ctx, periods, interval)
 		if err != nil {
 			return nil, err
 		}
@@ -37,11 +37,11 @@ func (s *survey) sidesOf(ctx context.Context, gap compare.Period, interval int64
 	return sides, nil
 }
 
-// findSide returns the stored part of the first period in looks that has one, or nil. It moves on to the next period
+// findSide returns the stored part of the first of the periods that has one, or nil. It moves on to the next period
 // only if another gap has cut the current one short.
-func (s *survey) findSide(ctx context.Context, looks []compare.Period, interval int64) (*side, error) {
-	for _, look := range looks {
-		found, err := findPresence(ctx, s.reader, len(s.facts.Common), look)
+func (s *survey) findSide(ctx context.Context, periods []compare.Period, interval int64) (*side, error) {
+	for _, period := range periods {
+		found, err := findPresence(ctx, s.reader, len(s.facts.Common), period)
 		if err != nil {
 			return nil, err
 		}
@@ -50,7 +50,7 @@ func (s *survey) findSide(ctx context.Context, looks []compare.Period, interval 
 			template := side{reader: s.reader, jobs: s.jobs, current: found.current, interval: interval}
 			return template.at(s.withoutRaggedEdges(stored, interval)), nil
 		}
-		if look.Length() == lookLength(interval) {
+		if period.Length() == sideLength(interval) {
 			break
 		}
 	}
@@ -70,12 +70,12 @@ func (s *survey) withoutRaggedEdges(p compare.Period, interval int64) compare.Pe
 	return p
 }
 
-// hasLackEnded reports whether a series is missing at the end of the side before a gap, and stored on the side after
-// it. It queries a few series of each metric, because the series of a single metric may all end within the gap. The
-// caller holds mu.
-func (s *survey) hasLackEnded(ctx context.Context, gap compare.Period) (bool, error) {
-	if hasEnded, isKnown := s.endedLacks[gap]; isKnown {
-		return hasEnded, nil
+// hasRecoveredSeries reports whether a series is missing at the end of the side before a gap, and stored on the side
+// after it. It queries a few series of each metric, because the series of a single metric may all end within the gap.
+// The caller holds mu.
+func (s *survey) hasRecoveredSeries(ctx context.Context, gap compare.Period) (bool, error) {
+	if hasRecovered, isKnown := s.recoveredSeries[gap]; isKnown {
+		return hasRecovered, nil
 	}
 	before, after := s.sides[gap][0], s.sides[gap][1]
 	end := before.at(compare.Period{From: max(before.From, before.To-2*before.interval), To: before.To})
@@ -95,11 +95,11 @@ func (s *survey) hasLackEnded(ctx context.Context, gap compare.Period) (bool, er
 	if err != nil {
 		return false, err
 	}
-	lacking := slices.DeleteFunc(witnesses, func(s compare.Series) bool { return stored[s.Labels.Hash()] != nil })
-	if stored, err = queryLast(ctx, s.reader, after.Period, lacking); err != nil {
+	missing := slices.DeleteFunc(witnesses, func(s compare.Series) bool { return stored[s.Labels.Hash()] != nil })
+	if stored, err = queryLast(ctx, s.reader, after.Period, missing); err != nil {
 		return false, err
 	}
-	s.endedLacks[gap] = len(stored) > 0
+	s.recoveredSeries[gap] = len(stored) > 0
 	return len(stored) > 0, nil
 }
 

@@ -41,7 +41,7 @@ func (c *comparison) kindOf(x *series, f *fill, verdicts []Verdict) (Kind, Reaso
 	if c.isJustScraped(x, f) {
 		return JustScraped, ""
 	}
-	if c.mayBeOnItsWay(x, f) {
+	if c.mayBeInTransit(x, f) {
 		return Waiting, ""
 	}
 	if c.isDeduplicated(x, f) {
@@ -78,9 +78,9 @@ func (c *comparison) samplesToSend(x *series, v *version) (samples []Sample) {
 // ShardsApart is how far the shards of a source may be from each other in sample time, in milliseconds.
 const ShardsApart = 30 * second
 
-// mayBeOnItsWay reports whether a missing sample may still be in a backlog. Each series is sent in order, so a late
+// mayBeInTransit reports whether a missing sample may still be in a backlog. Each series is sent in order, so a late
 // shard cannot explain a missing sample if a later one is stored.
-func (c *comparison) mayBeOnItsWay(x *series, f *fill) bool {
+func (c *comparison) mayBeInTransit(x *series, f *fill) bool {
 	hasSuccessor := SpanOf(x.stored).To > f.T
 	for _, p := range c.view.Backlog {
 		if hasSuccessor {

@@ -235,8 +235,8 @@ func (s *Site) isAtEdge(g *target, server, other int, t, interval int64) bool {
 	reach := (edgeScrapes + 1) * interval
 	// If a restarts and then b does, the scrapes of b stop although the target still exists: a has
 	// scrapes before and after.
-	_, goesOn := betweenGoodScrapes(g.scrapes[other], t)
-	if goesOn && areAllGood(around(own, t, reach)) && s.timeline.hasPause(server, Period{t, t}.Widen(2*reach), interval) {
+	_, continues := betweenGoodScrapes(g.scrapes[other], t)
+	if continues && areAllGood(around(own, t, reach)) && s.timeline.hasPause(server, Period{t, t}.Widen(2*reach), interval) {
 		return false
 	}
 	i, _ := search(own, t)

@@ -95,7 +95,7 @@ func (c *cluster) awaitDelivery(ctx context.Context, situation string) error {
 		}
 		last = d.WaitingSamples
 		if isFailing := d.Paused || d.Error != ""; isFailing && c.isUnattended && wait.lasted() >= failingMax {
-			return stop{api.RefillAwaitsDelivery, fmt.Errorf("%s is not delivering", c.Destination)}
+			return stopError{api.RefillAwaitsDelivery, fmt.Errorf("%s is not delivering", c.Destination)}
 		}
 		outlook := ""
 		switch {
@@ -123,7 +123,7 @@ func (c *cluster) checkWindow(ctx context.Context, tenant string, oldest time.Ti
 	}
 	age := c.Now().Sub(oldest)
 	tooOld := func(reason string) error {
-		return stop{api.RefillOutsideWindow, fmt.Errorf("nothing was sent: the oldest missing samples are %s old, and %s\nraise that "+
+		return stopError{api.RefillOutsideWindow, fmt.Errorf("nothing was sent: the oldest missing samples are %s old, and %s\nraise that "+
 			"limit and run this again, or exclude the older samples with --since", text.Duration(age), reason)}
 	}
 	if d.AgeLimitSeconds > 0 && age.Seconds() > d.AgeLimitSeconds {
@@ -139,7 +139,7 @@ func (c *cluster) checkWindow(ctx context.Context, tenant string, oldest time.Ti
 	case check.Verdict == api.LateUnconfirmed && d.WindowSeconds != nil && age.Seconds() > *d.WindowSeconds:
 		return tooOld(fmt.Sprintf("out_of_order_time_window of %s is %s", c.Destination, text.Seconds(*d.WindowSeconds)))
 	case check.Verdict != api.LateAccepted && check.Verdict != api.LateUnconfirmed:
-		return stop{api.RefillAwaitsStorage, fmt.Errorf("nothing was sent, because it is not known whether %s accepts samples that "+
+		return stopError{api.RefillAwaitsStorage, fmt.Errorf("nothing was sent, because it is not known whether %s accepts samples that "+
 			"are %s old: %s", c.Destination, text.Duration(age), text.Printable(check.Detail))}
 	}
 	return nil

@@ -32,7 +32,7 @@ func missingIn(gaps []api.Gap, named uint64) (periods []compare.Period) {
 func closablePart(refilled, compared compare.Period, gaps []api.Gap) (closable compare.Period, cutsGap bool) {
 	closable = refilled
 	for i := range gaps {
-		rest := shortestRest(gaps[i])
+		rest := shortestRemainder(gaps[i])
 		for _, p := range gaps[i].Missing {
 			missing := verify.PeriodOf(p)
 			if !missing.Overlaps(refilled) {
@@ -77,7 +77,7 @@ func (r *Run) closeGaps(ctx context.Context, plans []*verify.Plan) error {
 			}
 			continue
 		}
-		complete := plan.Closed(r.Outcome.After, shortestRest(own...))
+		complete := plan.Closed(r.Outcome.After, shortestRemainder(own...))
 		for _, p := range compare.Subtract(complete, verify.DescribeGaps(own, r.Gap).Skipped) {
 			closable, cutsGap := closablePart(compare.Clip(p, r.Period), r.Period, own)
 			r.Outcome.CutsGap = r.Outcome.CutsGap || cutsGap
@@ -91,16 +91,16 @@ func (r *Run) closeGaps(ctx context.Context, plans []*verify.Plan) error {
 			r.Outcome.ClosedGaps += closed
 		}
 	}
-	return r.findPassedOn(ctx, gaps)
+	return r.findInherited(ctx, gaps)
 }
 
-// findPassedOn records the gaps that other destinations have inherited from the gaps just closed.
-func (r *Run) findPassedOn(ctx context.Context, before []api.Gap) error {
+// findInherited records the gaps that other destinations have inherited from the gaps just closed.
+func (r *Run) findInherited(ctx context.Context, before []api.Gap) error {
 	if r.Outcome.ClosedGaps == 0 {
 		return nil
 	}
 	after, err := r.cluster.listGaps(ctx)
-	r.Outcome.PassedOn = slices.DeleteFunc(after, func(g api.Gap) bool {
+	r.Outcome.Inherited = slices.DeleteFunc(after, func(g api.Gap) bool {
 		if g.State != api.GapOpen || g.Destination == r.Destination {
 			return true
 		}
@@ -109,9 +109,9 @@ func (r *Run) findPassedOn(ctx context.Context, before []api.Gap) error {
 	return err
 }
 
-// shortestRest returns the minimum length, in milliseconds, that the remainder of any of these gaps needs to stay in
-// the cluster's list.
-func shortestRest(gaps ...api.Gap) (rest int64) {
+// shortestRemainder returns the minimum length, in milliseconds, that the remainder of any of these gaps needs to stay
+// in the cluster's list.
+func shortestRemainder(gaps ...api.Gap) (rest int64) {
 	for i := range gaps {
 		rest = max(rest, fsm.GapThreshold(int64(gaps[i].IntervalSeconds*1000))+1)
 	}

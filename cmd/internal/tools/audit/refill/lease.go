@@ -30,20 +30,21 @@ func (c *cluster) holdLease(ctx context.Context, plans []*verify.Plan) (release 
 	var renewals sync.WaitGroup
 	renewals.Go(func() {
 		for fetch.Pause(holding, renewEvery) == nil {
-			c.tellLease(holding, api.LeaseRenew)
+			c.updateLease(holding, api.LeaseRenew)
 		}
 	})
 	return func() {
 		stop()
 		renewals.Wait()
-		c.tellLease(context.WithoutCancel(ctx), api.LeaseRelease)
+		c.updateLease(context.WithoutCancel(ctx), api.LeaseRelease)
 	}, nil
 }
 
 const renewEvery = api.LeaseTerm / 5
 
-// tellLease needs no result. A lease that is not released expires, and without its lease a run's next batch is refused.
-func (c *cluster) tellLease(ctx context.Context, op string) {
+// updateLease needs no result. A lease that is not released expires, and without its lease a run's next batch is
+// refused.
+func (c *cluster) updateLease(ctx context.Context, op string) {
 	ctx, cancel := context.WithTimeout(ctx, renewEvery)
 	defer cancel()
 	_ = post(ctx, c, api.LeasePath, api.LeaseChange{Op: op, Run: c.run}, &struct{}{})

@@ -28,8 +28,8 @@ type Options struct {
 	Now func() time.Time
 	// Tick sets the pace at which the cluster is polled.
 	Tick time.Duration
-	// ShowingTime is how long a storage may need before queries return the samples that it has acknowledged.
-	ShowingTime time.Duration
+	// VisibilityDelay is how long a storage may need before queries return the samples that it has acknowledged.
+	VisibilityDelay time.Duration
 	// Waiting is called with the reason why the run is waiting. It is called often, and from several goroutines.
 	Waiting func(reason string)
 	// Progress returns the callback that receives the progress of an activity.
@@ -49,8 +49,8 @@ type Outcome struct {
 	CutsGap bool `json:"-"` // a refilled gap reaches beyond the period
 	// PartlyRead has a sentence for each group whose gaps stay open because not all its servers were named.
 	PartlyRead []string `json:"-"`
-	// PassedOn has the open gaps that other destinations have inherited from the ones that this run has closed.
-	PassedOn []api.Gap `json:"-"`
+	// Inherited has the open gaps that other destinations have inherited from the ones that this run has closed.
+	Inherited []api.Gap `json:"-"`
 }
 
 // Run is one refill. Its steps are Compare, Plan and Send, and only the last one changes anything.
@@ -89,15 +89,15 @@ func (r *Run) Compare(ctx context.Context) error {
 	if err := r.compareOnce(ctx); err != nil {
 		return err
 	}
-	r.read.From = r.Checker.FindLossStart(r.Period, r.askedAmong(gaps))
+	r.read.From = r.Checker.FindLossStart(r.Period, r.gapsInPeriod(gaps))
 	if r.read == r.Period {
 		return nil
 	}
 	return r.compareOnce(ctx)
 }
 
-// askedAmong returns a function that lists the missing parts of a group's gaps that overlap the period.
-func (r *Run) askedAmong(gaps []api.Gap) func(tenant, group string) []compare.Period {
+// gapsInPeriod returns a function that lists the missing parts of a group's gaps that overlap the period.
+func (r *Run) gapsInPeriod(gaps []api.Gap) func(tenant, group string) []compare.Period {
 	return func(tenant, group string) []compare.Period {
 		missing := missingIn(verify.GapsOf(gaps, r.Destination, tenant, group), r.Gap)
 		return slices.DeleteFunc(missing, func(p compare.Period) bool { return !p.Overlaps(r.Period) })
@@ -126,7 +126,7 @@ func (r *Run) Plan(ctx context.Context) ([]*verify.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	plans := r.Checker.Plan(r.Outcome.Before, r.read, r.askedAmong(gaps))
+	plans := r.Checker.Plan(r.Outcome.Before, r.read, r.gapsInPeriod(gaps))
 	for _, plan := range plans {
 		if err := r.cluster.checkWindow(ctx, plan.Tenant, time.UnixMilli(plan.Oldest)); err != nil {
 			return nil, err
@@ -143,7 +143,7 @@ func (r *Run) scopeOf(ctx context.Context, period compare.Period, activity strin
 	scope := verify.Scope{Period: period, Backlog: r.backlog.PeriodsOf, Progress: r.Progress(activity)}
 	scope.Gaps = func(tenant, group string) absence.Gaps {
 		described := verify.DescribeGaps(verify.GapsOf(gaps, r.Destination, tenant, group), r.Gap)
-		described.Asked = r.Period
+		described.Requested = r.Period
 		described.IsUnattended = r.cluster.isUnattended
 		return described
 	}
@@ -163,7 +163,7 @@ func (r *Run) awaitBacklog(ctx context.Context, plans []*verify.Plan) (verify.Sc
 			return scope, err
 		}
 		if !slices.ContainsFunc(plans, func(p *verify.Plan) bool { return p.Awaits(scope) }) {
-			return scope, fetch.Pause(ctx, r.ShowingTime)
+			return scope, fetch.Pause(ctx, r.VisibilityDelay)
 		}
 		reason := fmt.Sprintf("Waiting: live samples of these periods may still be on their way to %s; `highlander status` shows "+
 			"the progress, and --until can exclude them", r.Destination)
@@ -234,7 +234,7 @@ func (r *Run) verifyAgain(ctx context.Context, span compare.Period, hasLost bool
 		if err != nil {
 			return err
 		}
-		if err := fetch.Pause(ctx, time.Duration(attempt)*r.ShowingTime); err != nil {
+		if err := fetch.Pause(ctx, time.Duration(attempt)*r.VisibilityDelay); err != nil {
 			return err
 		}
 		if r.Outcome.After, err = check(ctx, scope); err != nil {
@@ -242,8 +242,8 @@ func (r *Run) verifyAgain(ctx context.Context, span compare.Period, hasLost bool
 		}
 		_, isMissing := r.Outcome.After.Span(compare.Missing, compare.Waiting)
 		_, isAbsent := r.Outcome.After.Span(compare.Absent)
-		mayStillShow := isMissing || isAbsent && r.Outcome.Absent == 0
-		if !mayStillShow || r.Outcome.Samples == 0 {
+		mayStillAppear := isMissing || isAbsent && r.Outcome.Absent == 0
+		if !mayStillAppear || r.Outcome.Samples == 0 {
 			break
 		}
 	}

@@ -13,13 +13,13 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/verify"
 )
 
-// stop is an error that carries the reason why an unattended run has ended.
-type stop struct {
+// stopError is an error that carries the reason why an unattended run has ended.
+type stopError struct {
 	reason api.RefillReason
 	error
 }
 
-var errOldLabels = stop{api.RefillOldLabels, errors.New("samples of this period are stored under other labels")}
+var errOldLabels = stopError{api.RefillOldLabels, errors.New("samples of this period are stored under other labels")}
 
 // Unattended runs all steps for the named gap, and stops whenever an operator should take a look. If maySend is false,
 // it only closes the periods that the storage already has. The returned attempt is valid even if there is an error.
@@ -27,13 +27,13 @@ func (r *Run) Unattended(ctx context.Context, maySend bool) (api.Attempt, error)
 	r.cluster.isUnattended = true
 	err := r.attempt(ctx, maySend)
 	attempt := api.Attempt{Reason: api.RefillFailed, HasSentAll: r.hasSentAll}
-	switch stopped, isStop := errors.AsType[stop](err); {
+	switch stopped, isStop := errors.AsType[stopError](err); {
 	case err == nil:
 		attempt.Reason = api.RefillClosed
 	case isStop:
 		attempt.Reason = stopped.reason
 		if stopped.reason == api.RefillIncomplete {
-			attempt.Failure = r.explainRest()
+			attempt.Failure = r.explainOpenGap()
 		}
 	case fetch.IsUnavailable(err) && r.Outcome.Before == nil:
 		attempt.Reason = api.RefillAwaitsStorage
@@ -88,7 +88,7 @@ func (r *Run) checkReadiness(ctx context.Context) error {
 	}
 	group := verify.GroupIn(doc, gap.Tenant, gap.Group)
 	if sending := group.SendingSources(r.Now()); len(sending) > r.Checker.CountServers(group.ID()) {
-		return stop{api.RefillAwaitsServers, fmt.Errorf("not all of the sources %s are read", text.Names(sending))}
+		return stopError{api.RefillAwaitsServers, fmt.Errorf("not all of the sources %s are read", text.Names(sending))}
 	}
 	return r.cluster.checkWindow(ctx, gap.Tenant, gap.From)
 }
@@ -96,9 +96,9 @@ func (r *Run) checkReadiness(ctx context.Context) error {
 func (r *Run) checkBeforeBatch(ctx context.Context, maySend bool) error {
 	switch {
 	case !r.cluster.isLeased:
-		return stop{api.RefillAwaitsLevel, errors.New("an unattended refill needs a lease")}
+		return stopError{api.RefillAwaitsLevel, errors.New("an unattended refill needs a lease")}
 	case !maySend:
-		return stop{api.RefillNotShown, errors.New("samples are still missing, and may have been sent before")}
+		return stopError{api.RefillNotShown, errors.New("samples are still missing, and may have been sent before")}
 	case r.Checker.HasOldLabels(): // the first comparison has only a selection of the series
 		return errOldLabels
 	}
@@ -124,9 +124,9 @@ func (r *Run) checkClosed(ctx context.Context, plans []*verify.Plan) error {
 		r.hasSentAll = !isShown
 	}
 	if _, isMissing := r.Outcome.After.Span(compare.Missing); isMissing && r.hasSentAll {
-		return stop{api.RefillNotShown, errors.New("the storage does not return all samples that it has confirmed")}
+		return stopError{api.RefillNotShown, errors.New("the storage does not return all samples that it has confirmed")}
 	}
-	return stop{api.RefillIncomplete, errors.New("a part of the gap stays open")}
+	return stopError{api.RefillIncomplete, errors.New("a part of the gap stays open")}
 }
 
 // isStillOpen reports whether the destination is still missing a part of the named gap. While this run waited for the
@@ -142,10 +142,10 @@ func (r *Run) isStillOpen(ctx context.Context) (bool, error) {
 	}), err
 }
 
-// explainRest returns the main reason why a run has left its gap open. It names no series, because the
+// explainOpenGap returns the main reason why a run has left its gap open. It names no series, because the
 // text is replicated.
-func (r *Run) explainRest() string {
-	if reason := r.Outcome.MainLack(); reason != "" {
+func (r *Run) explainOpenGap() string {
+	if reason := r.Outcome.MainOpenReason(); reason != "" {
 		return reason.Explain()
 	}
 	if _, isMissing := r.Outcome.After.Span(compare.Missing); isMissing {

@@ -36,7 +36,7 @@ func (w *wait) lasted() time.Duration { return w.options.Now().Sub(w.since) }
 // pause reports why the run is waiting, and sleeps for one step. It returns an error once the deadline has passed.
 func (w *wait) pause(ctx context.Context, reason string) error {
 	if w.lasted() >= waitMax {
-		return stop{api.RefillAwaitsDelivery, fmt.Errorf("gave up after %s. %s", text.Duration(waitMax), reason)}
+		return stopError{api.RefillAwaitsDelivery, fmt.Errorf("gave up after %s. %s", text.Duration(waitMax), reason)}
 	}
 	w.options.Waiting(reason)
 	return fetch.Pause(ctx, w.step)

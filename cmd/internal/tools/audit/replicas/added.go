@@ -19,22 +19,22 @@ import (
 type addedLabels map[string]map[string]bool
 
 const (
-	lookLength    = 5 * minute
-	lookSeries    = 20
-	lookWeightMax = 200_000
+	probeLength    = 5 * minute
+	probeSeries    = 20
+	probeWeightMax = 200_000
 	// thanosTenant is the label in which Thanos shows a tenant.
 	thanosTenant        = "tenant_id"
 	thanosDefaultTenant = "default-tenant"
 	thanosHeader        = "THANOS-TENANT"
 )
 
-// looksAt returns the periods in which to look for the group in the storage. The present comes first, because an extra
-// label on older samples may come from older rules.
-func (g *Group) looksAt(p compare.Period) (looks []compare.Period) {
-	for _, end := range []int64{g.present(), p.To, p.From} {
-		looks = append(looks, compare.Period{From: end - lookLength, To: end})
+// probePeriods returns the periods in which to look for the group in the storage. The present comes first, because an
+// extra label on older samples may come from older rules.
+func (g *Group) probePeriods(p compare.Period) (probes []compare.Period) {
+	for _, end := range []int64{g.latestTime(), p.To, p.From} {
+		probes = append(probes, compare.Period{From: end - probeLength, To: end})
 	}
-	return looks
+	return probes
 }
 
 // storedCopy is a series that the storage returns for a server's series.
@@ -50,12 +50,12 @@ func (g *Group) findInStorage(ctx context.Context, p compare.Period) error {
 	hasSidecars := g.Storage.HasSidecars(ctx)
 	var only []*labels.Matcher
 	defer func() { g.Storage.Only = only }()
-	looks := g.looksAt(p)
-	g.StoredIn = looks[0]
-	for _, look := range looks {
+	probes := g.probePeriods(p)
+	g.StoredIn = probes[0]
+	for _, probe := range probes {
 		var copies []storedCopy
 		for _, s := range g.Servers {
-			found, err := g.findCopies(ctx, s, look)
+			found, err := g.findCopies(ctx, s, probe)
 			if err != nil {
 				return err
 			}
@@ -172,9 +172,9 @@ func (s *Server) someSeries(ctx context.Context, p compare.Period) ([]compare.Se
 	if err == nil && len(list) == 0 {
 		var instances []string
 		instances, err = s.LabelValues(ctx, model.InstanceLabel, p)
-		for _, instance := range instances[:min(len(instances), lookSeries)] {
+		for _, instance := range instances[:min(len(instances), probeSeries)] {
 			read := s.NewRead(p, labels.MustNewMatcher(labels.MatchEqual, model.InstanceLabel, instance))
-			read.WeightMax = lookWeightMax
+			read.WeightMax = probeWeightMax
 			if list, err = s.Read(ctx, read); errors.Is(err, fetch.ErrTooMuch) {
 				err = nil
 			}
@@ -184,7 +184,7 @@ func (s *Server) someSeries(ctx context.Context, p compare.Period) ([]compare.Se
 		}
 	}
 	slices.SortFunc(list, func(a, b compare.Series) int { return cmp.Compare(a.Labels.Hash(), b.Labels.Hash()) })
-	return list[:min(len(list), lookSeries)], err
+	return list[:min(len(list), probeSeries)], err
 }
 
 func (a addedLabels) add(set map[string]string) {

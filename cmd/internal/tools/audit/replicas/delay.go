@@ -80,11 +80,11 @@ func (m *delayMeter) measureJob(ctx context.Context, job string) error {
 		isOfServer := holes.Metric{Name: metric}.Traits().Has(holes.Up | holes.Report | holes.Rule | holes.Alert)
 		return isKnown && d.Max == 0 || isOfServer || s.DropsAll(job, metric)
 	})
-	for _, look := range []struct {
+	for _, probe := range []struct {
 		period  compare.Period
 		targets *labels.Matcher
 	}{{recent, fetch.OneOf(model.InstanceLabel, last.instance)}, {recent, ofJob}, {lastHour, ofJob}} {
-		newest, err := m.readNewest(ctx, look.period, metrics, ofJob, look.targets)
+		newest, err := m.readNewest(ctx, probe.period, metrics, ofJob, probe.targets)
 		if err != nil {
 			return err
 		}

@@ -23,11 +23,11 @@ func chooseEntry(s *fetch.Server, o *Options) (*fetch.RemoteWrite, error) {
 		return nil, fmt.Errorf("%s has no remote_write, so it sends nothing to compare: omit this server", s.Name())
 	}
 	isChosen := func(i int) bool { return entries[i].Name == o.RemoteWrite || strconv.Itoa(i+1) == o.RemoteWrite }
-	areOne := func(indexes []int) bool {
+	areSameEntry := func(indexes []int) bool {
 		return len(indexes) > 0 && !slices.ContainsFunc(indexes[1:], func(i int) bool { return !arePaths(entries[indexes[0]], entries[i]) })
 	}
 	switch {
-	case o.RemoteWrite == "" && areOne(indexesOf(len(entries), func(int) bool { return true })):
+	case o.RemoteWrite == "" && areSameEntry(indexesOf(len(entries), func(int) bool { return true })):
 		return &entries[0], nil
 	case o.RemoteWrite == "" && o.Node != nil:
 		isChosen = func(i int) bool {
@@ -40,7 +40,7 @@ func chooseEntry(s *fetch.Server, o *Options) (*fetch.RemoteWrite, error) {
 	if len(chosen) == 0 && o.RemoteWrite != "" {
 		chosen = indexesOf(len(entries), func(i int) bool { return strings.Contains(entries[i].URL, o.RemoteWrite) })
 	}
-	if areOne(chosen) {
+	if areSameEntry(chosen) {
 		return &entries[chosen[0]], nil
 	}
 	var list strings.Builder

@@ -38,9 +38,9 @@ func (s *Server) findLastScrapes(ctx context.Context) error {
 	return nil
 }
 
-// present returns the time of the servers' last scrape if they have stopped scraping, and otherwise the
+// latestTime returns the time of the servers' last scrape if they have stopped scraping, and otherwise the
 // time of the run.
-func (g *Group) present() int64 {
+func (g *Group) latestTime() int64 {
 	var last int64
 	for _, s := range g.Servers {
 		last = max(last, s.scrapedAt)

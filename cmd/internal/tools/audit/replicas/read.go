@@ -52,7 +52,7 @@ func (g *Group) QueryStored(ctx context.Context, q fetch.Query, list []compare.S
 		if err != nil {
 			return nil, err
 		}
-		split, err := g.querySplit(ctx, q, lackingHistograms(part, stored))
+		split, err := g.querySplit(ctx, q, missingHistograms(part, stored))
 		if err != nil {
 			return nil, err
 		}

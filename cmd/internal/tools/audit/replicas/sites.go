@@ -21,8 +21,8 @@ func (g *Group) splitSites(ctx context.Context, p compare.Period) ([]*Group, err
 		return []*Group{g}, nil
 	}
 	var sites [][]*Server
-	for _, look := range g.looksAt(p) {
-		found, err := g.storedSideBySide(ctx, kinds, look)
+	for _, probe := range g.probePeriods(p) {
+		found, err := g.storedSideBySide(ctx, kinds, probe)
 		if err != nil {
 			return nil, err
 		}

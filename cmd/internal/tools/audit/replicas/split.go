@@ -15,15 +15,15 @@ import (
 // NAME_bucket.
 const rangeLabel = "vmrange"
 
-// lackingHistograms returns the label sets of the native histograms in a list of which no sample is stored.
-func lackingHistograms(list, stored []compare.Series) (lacking []labels.Labels) {
+// missingHistograms returns the label sets of the native histograms in a list of which no sample is stored.
+func missingHistograms(list, stored []compare.Series) (missing []labels.Labels) {
 	samples := compare.ByLabels(stored)
 	for i := range list {
 		if set := list[i].Labels; list[i].Histograms != nil && samples[set.Hash()] == nil {
-			lacking = append(lacking, set)
+			missing = append(missing, set)
 		}
 	}
-	return lacking
+	return missing
 }
 
 // querySplit returns the native histograms that the storage has split into several series, with their counts as

@@ -70,7 +70,7 @@ func TestWhatEachKindMeansForGapAndProof(t *testing.T) {
 func TestFindingsAreMergedForDisplayOnly(t *testing.T) {
 	r := reportOf(compare.Missing, 0, minutes(1, 2), minutes(10, 11), minutes(3, 4), minutes(13, 14), minutes(20, 21), minutes(30, 31),
 		minutes(40, 41))
-	expect.Equal(t, "shown", inMinutes(r.lacking("", "")), "1-4 10-14 20-21 30-31 40-41")
+	expect.Equal(t, "shown", inMinutes(r.missingPeriods("", "")), "1-4 10-14 20-21 30-31 40-41")
 	expect.Equal(t, "recorded", inMinutes(r.Groups[0].seen.Findings), "1-4 10-11 13-14 20-21 30-31 40-41")
 }
 

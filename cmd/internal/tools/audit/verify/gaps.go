@@ -23,7 +23,7 @@ func PeriodOf(p api.Period) compare.Period {
 // DescribeGaps converts a group's gaps for package absence. named is the ID of the gap that the run is about, or 0.
 func DescribeGaps(gaps []api.Gap, named uint64) absence.Gaps {
 	described := absence.Gaps{NeedsSide: named != 0}
-	var askedFor []compare.Period
+	var requested []compare.Period
 	for i := range gaps {
 		gap := &gaps[i]
 		if gap.From.IsZero() { // it would reach back over all history
@@ -38,12 +38,12 @@ func DescribeGaps(gaps []api.Gap, named uint64) absence.Gaps {
 		}
 		for _, p := range gap.Missing {
 			if gap.ID == named {
-				askedFor = append(askedFor, PeriodOf(p))
+				requested = append(requested, PeriodOf(p))
 			} else {
 				described.Skipped = append(described.Skipped, PeriodOf(p))
 			}
 		}
 	}
-	described.Skipped = compare.Subtract(described.Skipped, askedFor)
+	described.Skipped = compare.Subtract(described.Skipped, requested)
 	return described
 }

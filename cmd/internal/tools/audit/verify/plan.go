@@ -96,11 +96,11 @@ func SpanOf(plans []*Plan) compare.Period {
 // Closed returns the periods that are no longer missing according to after, a report made after Refill. They stay at
 // least distance away from anything that is still missing.
 func (p *Plan) Closed(after *Report, distance int64) []compare.Period {
-	var lacking []compare.Period
-	for _, lack := range slices.Concat(p.unsent, after.lacking(p.Tenant, p.Group)) {
-		lacking = append(lacking, lack.Widen(distance))
+	var missing []compare.Period
+	for _, part := range slices.Concat(p.unsent, after.missingPeriods(p.Tenant, p.Group)) {
+		missing = append(missing, part.Widen(distance))
 	}
-	return compare.Subtract(p.scraped, lacking)
+	return compare.Subtract(p.scraped, missing)
 }
 
 // EstimateAll estimates how many samples the plans send across all series. Plan.Estimate counts only the series that

@@ -30,16 +30,16 @@ type Refilled struct {
 	// NotSent says why samples in holes were not sent.
 	NotSent Reasons `json:"not_sent,omitempty"`
 
-	lacks Reasons // the part of NotSent that keeps a gap open
+	keepingOpen Reasons // the part of NotSent that keeps a gap open
 }
 
-// MainLack returns the most frequent reason for not sending samples that keep a gap open. It is empty if
+// MainOpenReason returns the most frequent reason for not sending samples that keep a gap open. It is empty if
 // there are none.
-func (r *Refilled) MainLack() compare.Reason {
-	if len(r.lacks) == 0 {
+func (r *Refilled) MainOpenReason() compare.Reason {
+	if len(r.keepingOpen) == 0 {
 		return ""
 	}
-	return r.lacks[0].Reason
+	return r.keepingOpen[0].Reason
 }
 
 // Refill compares all series in the plans' periods, and sends the samples that fill their holes. On an error, it also
@@ -58,7 +58,7 @@ func (c *Checker) Refill(ctx context.Context, scope Scope, plans []*Plan, send S
 		reading := c.newWalk(f.plan.group, scope, false)
 		for _, p := range f.plan.Periods {
 			err := reading.Windows(ctx, p, func(w *walk.Window) error {
-				defer meter.pass(w.Period)
+				defer meter.finish(w.Period)
 				return f.fillWindow(ctx, w, meter.within(w.Period))
 			})
 			if err != nil {
@@ -126,10 +126,10 @@ func (f *filler) recordUnsent(findings []compare.Finding) {
 			f.done.LeftOut += int64(finding.Count)
 			f.done.LeftOutExample = cmp.Or(f.done.LeftOutExample, finding.Series.Labels.String())
 		}
-		if finding.Kind == compare.Missing || !isLack(finding.Kind) {
+		if finding.Kind == compare.Missing || !keepsGapOpen(finding.Kind) {
 			continue
 		}
-		f.done.lacks.add(finding)
+		f.done.keepingOpen.add(finding)
 		f.plan.unsent = append(f.plan.unsent, untilScraped(finding.Period, finding.Series.Delay.Max))
 		if finding.Kind == compare.MissingUnderOtherLabels {
 			f.done.UnderOtherLabels += int64(finding.Count)

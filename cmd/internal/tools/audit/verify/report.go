@@ -112,8 +112,8 @@ func ResultOf(kind compare.Kind) string {
 	return Findings
 }
 
-// isLack reports whether a finding of this kind keeps a gap open.
-func isLack(kind compare.Kind) bool {
+// keepsGapOpen reports whether a finding of this kind keeps a gap open.
+func keepsGapOpen(kind compare.Kind) bool {
 	return slices.Contains([]compare.Kind{compare.Missing, compare.Waiting, compare.Absent, compare.MissingUnderOtherLabels}, kind)
 }
 
@@ -123,11 +123,11 @@ func untilScraped(p compare.Period, delay int64) compare.Period {
 	return compare.Period{From: p.From, To: p.To + delay}
 }
 
-// lacking returns the periods in which the storage lacks samples of a group.
-func (r *Report) lacking(tenant, group string) (periods []compare.Period) {
+// missingPeriods returns the periods in which the storage lacks samples of a group.
+func (r *Report) missingPeriods(tenant, group string) (periods []compare.Period) {
 	for _, g := range r.Groups {
 		for _, f := range g.Findings {
-			if g.Tenant == tenant && g.Name == group && isLack(f.Kind) {
+			if g.Tenant == tenant && g.Name == group && keepsGapOpen(f.Kind) {
 				periods = append(periods, untilScraped(compare.Period{From: f.From.UnixMilli(), To: f.To.UnixMilli()}, f.delay))
 			}
 		}

@@ -41,7 +41,7 @@ func (c *Checker) verify(ctx context.Context, scope Scope, selectors [][]*labels
 		reading := c.newWalk(g, scope, len(selectors) == 0)
 		t := newTally(g, reading, len(selectors) == 0 || len(c.options.Selectors) == 0)
 		err := reading.Windows(ctx, scope.Period, func(w *walk.Window) error {
-			defer meter.pass(w.Period)
+			defer meter.finish(w.Period)
 			t.recordServers(w)
 			if len(selectors) > 0 || w.IsSmall(scope.Period) {
 				return w.Sweep(ctx, walk.Sweep{Selectors: selectors, Use: t.use, Progress: meter.within(w.Period)})
@@ -123,7 +123,7 @@ func (m *meter) within(p compare.Period) func(float64) {
 	return func(part float64) { m.report((float64(m.done) + part*float64(p.Length())) / float64(m.total)) }
 }
 
-func (m *meter) pass(p compare.Period) {
+func (m *meter) finish(p compare.Period) {
 	m.within(p)(1)
 	m.done += p.Length()
 }
