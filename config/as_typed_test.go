@@ -109,7 +109,7 @@ func TestCheckOfFilesAsPeopleTypeThem(t *testing.T) {
 		{destination("write_relabel_configs: [{target_label: __replica__, replacement: a}, {action: keep, source_labels: [__replica__]}]"), ""},
 		{destination("write_relabel_configs: [{action: labeldrop, regex: prometheus_replica}]"), ""},
 		{destination("failed_request_logging: true"), "warning: h.yml:1: these keys of Prometheus have no effect here"},
-		{destination("queue_config: {min_backoff: 0s}"), "min_backoff: 0s is out of bounds, 1ms is used"},
+		{destination("queue_config: {min_backoff: 0s}"), "min_backoff: 0s is out of range, using 1ms instead"},
 		{destination("basic_auth: {username: u, password_file: bom}"), "password_file: bom begins with a byte order mark"},
 		{destination("bearer_token_file: utf16"), "utf16 begins with a byte order mark"},
 		{destination("authorization: {credentials_file: empty}"), "credentials_file: empty is empty"},
@@ -117,9 +117,9 @@ func TestCheckOfFilesAsPeopleTypeThem(t *testing.T) {
 		{"storage:\n  when_full: reject\n\u00a0\u00a0max_bytes: 1GiB", "error: h.yml:3: the line has a no-break space"},
 		{destination("headers: {A: b\u00a0}"), "warning: h.yml:1: the line has a no-break space"},
 		{"# a\u00a0comment\nnode: {} # and\u00a0another", ""},
-		{"web: {config_file: pasted.yml}", "line 2 is as htpasswd prints it"},
-		{"web: {config_file: twice.yml}", "line 2 is as htpasswd prints it"},
-		{"web: {config_file: alone.yml}", "line 1 is as htpasswd prints it"},
+		{"web: {config_file: pasted.yml}", "line 2 is in htpasswd format"},
+		{"web: {config_file: twice.yml}", "line 2 is in htpasswd format"},
+		{"web: {config_file: alone.yml}", "line 1 is in htpasswd format"},
 		{"web: {config_file: md5.yml}", `expected a bcrypt hash as the password of user "alice"`},
 		{"web: {config_file: comment.yml}", ""},
 		{"web: {external_url: ops.example/h}", "error: h.yml:1: web.external_url: expected a URL such as"},
@@ -162,12 +162,12 @@ remote_write:
 	delete(env, "SIZE")
 	_, said = checkFile(t, t.TempDir(), text, getenv)
 	expect.Equal(t, "unset", said,
-		"error: h.yml:3: the environment variable SIZE is not set, or empty; ${SIZE:-TEXT} has a default")
+		"error: h.yml:3: the environment variable SIZE is not set or is empty; to give a default, write ${SIZE:-TEXT}")
 
 	c, said = checkFile(t, t.TempDir(), destination(`bearer_token: "$${A}${B}"`), nil)
 	expect.Equal(t, "literal", string(c.RemoteWrite[0].HTTP.Authorization.Credentials), "$${A}${B}")
 	expect.Equal(t, "without the flag", said,
-		"warning: h.yml:1: a value with ${…} is taken literally; --config.expand-env puts environment variables there\n")
+		"warning: h.yml:1: a value with ${…} is taken literally; --config.expand-env enables environment variables\n")
 }
 
 // ~ is the home directory, unless a node has been using a directory of that name.

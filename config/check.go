@@ -135,7 +135,7 @@ func checkClusterCertificates(c *checker) {
 	var unknown x509.UnknownAuthorityError
 	switch err := t.Verify(pair.Certificate, c.now); {
 	case errors.Is(err, errNoAuthority):
-		c.fail("cluster.tls.ca_file", "expected a certificate in PEM, as \"highlander tls ca\" makes it")
+		c.fail("cluster.tls.ca_file", "expected a certificate in PEM, such as the one that \"highlander tls ca\" creates")
 	case errors.As(err, &unknown):
 		c.fail("cluster.tls.cert_file", "expected a certificate that the CA in %s has signed", t.CAFile)
 	case err != nil && c.now.Before(pair.Leaf.NotAfter):
@@ -234,7 +234,7 @@ func checkDestinationURLs(c *checker) {
 var discoveryPattern = regexp.MustCompile(`(?i)^(dns|dnssrv|dnssrvnoa|srv)\+`)
 
 const discoveryAdvice = "expected a URL without %s: highlander does no service discovery; " +
-	"name the host and port of the storage, or of its load balancer"
+	"use the host and port of the storage or its load balancer"
 
 // isOwnAddress says whether a URL leads to the web port of this node or of another node of the cluster.
 func (c *Config) isOwnAddress(u *url.URL) bool {

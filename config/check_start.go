@@ -19,10 +19,10 @@ const socketPathMax = len(syscall.RawSockaddrUnix{}.Path) - 1
 func checkDataDirectory(c *checker) {
 	path := c.Storage.Path
 	if info, err := os.Stat(path); err == nil && !info.IsDir() || errors.Is(err, syscall.ENOTDIR) {
-		c.fail("storage.path", "expected a directory, but %s is a file, or below one", path)
+		c.fail("storage.path", "expected a directory, but %s or one of its parents is a file", path)
 	}
 	if socket := filepath.Join(path, "admin.sock"); len(socket) > socketPathMax {
-		c.fail("storage.path", "expected a shorter path: that of the admin socket would have %d bytes, and may have %d",
+		c.fail("storage.path", "expected a shorter path: the admin socket's path would have %d bytes, and the limit is %d",
 			len(socket), socketPathMax)
 	}
 }
@@ -31,7 +31,7 @@ func checkPortsDiffer(c *checker) {
 	webHost, webPort, _ := net.SplitHostPort(c.Web.ListenAddress) // Validate has checked both addresses
 	host, port, _ := net.SplitHostPort(c.Cluster.BindAddress)
 	if port == webPort && port != "0" && (host == webHost || isUnspecified(host) || isUnspecified(webHost)) {
-		c.fail("cluster.bind_address", "expected another port than that of web.listen_address, got %s twice", port)
+		c.fail("cluster.bind_address", "expected another port, got %s, which web.listen_address also uses", port)
 	}
 }
 

@@ -83,7 +83,7 @@ func (d *decoder) visitKeys(n *yaml.Node, t reflect.Type, key string, visit func
 		d.addError(n.Line, key, "expected keys with values, got %s", describeValue(n, key))
 		return
 	case slices.Contains(d.merging, n):
-		d.addError(n.Line, key, "expected other keys to merge (<<), got the same")
+		d.addError(n.Line, key, "the merge key (<<) refers to the mapping that contains it")
 		return
 	}
 	d.merging = append(d.merging, n)
@@ -98,7 +98,7 @@ func (d *decoder) visitKeys(n *yaml.Node, t reflect.Type, key string, visit func
 			continue
 		}
 		if line, twice := lines[k.Value]; twice {
-			d.addError(k.Line, path, "the key was given before, in line %d", line)
+			d.addError(k.Line, path, "the key is already set in line %d", line)
 			continue
 		}
 		lines[k.Value] = k.Line
@@ -302,7 +302,7 @@ func describeValue(n *yaml.Node, key string) string {
 	case n.Kind == yaml.SequenceNode:
 		return "a list"
 	case strings.HasPrefix(key, "remote_write"):
-		return "a text"
+		return "a string"
 	default:
 		return strconv.Quote(n.Value)
 	}
@@ -312,9 +312,9 @@ func describeValue(n *yaml.Node, key string) string {
 var expectedForms = map[reflect.Type]string{
 	reflect.TypeFor[bool]():              "true or false",
 	reflect.TypeFor[int]():               "a whole number",
-	reflect.TypeFor[string]():            "a text",
-	reflect.TypeFor[[]string]():          "a list of texts",
-	reflect.TypeFor[map[string]string](): "names with texts",
+	reflect.TypeFor[string]():            "a string",
+	reflect.TypeFor[[]string]():          "a list of strings",
+	reflect.TypeFor[map[string]string](): "a map of strings",
 	reflect.TypeFor[Share]():             "a percentage from 1% to 100%, such as 50%",
 	reflect.TypeFor[Bytes]():             "a size such as 512MiB, 20GiB or 20GB",
 	reflect.TypeFor[Duration]():          "a duration such as 500ms, 15s, 1m or 1d",

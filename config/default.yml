@@ -9,23 +9,23 @@ node:
 
 storage:
   path: ./data                      # relative to the working directory
-  max_bytes: 0                      # size limit of the log, such as 100GiB or 50%; 0: 80% of the disk, or what other files leave
+  max_bytes: 0                      # size limit of the log, such as 100GiB or 50%; 0: 80% of the disk, less if other files use the space
   min_free_bytes: 1GiB              # disk space to keep free
   when_full: reject                 # reject: 503, so that the sources keep their samples; or drop_oldest
-  max_share: 50%                    # of a nearly full log, for one tenant or group; only with when_full: reject
+  max_share: 50%                    # share of a nearly full log for one tenant or group; only with when_full: reject
   dead_letter_max_bytes: 16MiB      # for samples that a destination permanently refused; the oldest are dropped first
   retention: 0s                     # delivered samples stay this long for `destination replay`, if there is room
 
 web:
   listen_address: ":6745"
   config_file: ""                   # TLS and basic auth, in the format of Prometheus' web configuration
-  max_body_bytes: 32MiB             # of one write request, compressed
+  max_body_bytes: 32MiB             # largest write request, compressed
   enable_lifecycle: false           # allows POST /-/reload
   deprecated_names: true            # also serve the metrics and JSON fields of release 0.1.0
   external_url: ""                  # where browsers reach the web port behind a reverse proxy
-  route_prefix: ""                  # of all routes, writes included; empty: the path of external_url
+  route_prefix: ""                  # prefix of all routes, including writes; empty: the path of external_url
   permissions: []                   # who may write where; the first match applies, and a client without one gets 403
-#   - users: [team-a]               # of config_file; "*" stands for any text, here and below
+#   - users: [team-a]               # users in config_file; "*" is a wildcard, here and below
 #     certificates: [agent.team-a.example]    # or common or DNS names of client certificates
 #     tenants: [a]                  # default: all; "" stands for requests without a tenant
 #     groups: ["a-*"]               # default: all
@@ -46,39 +46,39 @@ sources:
   labels:                           # labels that name a series' group and source; the replica label is removed
     - {group: cluster, replica: __replica__}
     - {group: prometheus, replica: prometheus_replica}   # a group may be a list, such as [cluster, prometheus]
-  default_group: default            # the group of sources that name none
-  unidentified: elect               # writes that name no source: elect (the client's host is the source), pass or reject
-  tenant: accept                    # or ignore: the tenant that a request names
-  tenant_headers: [X-Scope-OrgID, THANOS-TENANT]   # the first of them that a request has names its tenant
-  request_weight: accept            # or ignore: the weight that a request gives its source
-  failover_timeout: 15s             # silence after which a standby takes over
+  default_group: default            # the group for sources that do not specify one
+  unidentified: elect               # writes without a source name: elect (the client's host is the source), pass or reject
+  tenant: accept                    # accept or ignore the tenant that a request names
+  tenant_headers: [X-Scope-OrgID, THANOS-TENANT]   # headers that identify the tenant; the first one present is used
+  request_weight: accept            # accept or ignore the weight that a request gives its source
+  failover_timeout: 15s             # how long the current source may be silent before a standby takes over
   preempt_after: 10s                # how long a source of higher weight must send before it takes over
-  max_lag: 1m                       # how far the current source may be behind a standby
-  forget_after: 1h                  # silence after which a source's buffered requests are dropped
-  fill: true                        # stores the samples of a standby where the current source has none
+  max_lag: 1m                       # how far the current source may lag behind a standby
+  forget_after: 1h                  # how long a source may be silent before its buffered requests are dropped
+  fill: true                        # stores a standby's samples when the current source misses scrapes
   fill_max_bytes: 256MiB            # the leader's memory for fills; a series takes up to 120 bytes
   overrides: []                     # for some tenants and groups; the first match applies
     # - {tenants: ["*"], groups: ["edge-*"], failover_timeout: 5m, max_lag: 10m, preempt_after: 10m, fill: false}
 
 standby:
-  buffer_bytes: 0                   # for the recent samples of standbys, on disk; 0: a tenth of storage.max_bytes
-  margin: 90s                       # more than the longest scrape interval and the remote_timeout of sources
+  buffer_bytes: 0                   # disk space for the recent samples of standbys; 0: a tenth of storage.max_bytes
+  margin: 90s                       # must exceed the longest scrape interval and the sources' remote_timeout
   clock_skew_guard: 500ms           # how far the clocks of two sources may differ
 
-verify:                             # for `highlander verify` and `refill`; only the last two keys make a node run them
-  prometheus: []                    # all servers, such as [http://a:9090, http://b:9090]
+verify:                             # for `highlander verify` and `refill`; `every` and `refill_gaps` run them automatically
+  prometheus: []                    # all Prometheus servers, such as [http://a:9090, http://b:9090]
   prometheus_http_config: ""        # a file with basic_auth, authorization or tls_config for them
-  query_url: ""                     # the storage's query API, as Grafana has it
+  query_url: ""                     # the storage's query API, as in a Grafana data source
   query_http_config: ""             # a file with the same keys, or sigv4, for the storage
   destination: ""                   # the one that query_url, query_http_config, tenant and ignore apply to, if there are several
-  remote_write: ""                  # the servers' entry that leads to highlander, if they have several
+  remote_write: ""                  # the servers' remote_write entry for highlander, if they have several
   tenant: ""                        # for queries; empty: the one that the samples are written with
-  ignore: []                        # selectors of series that are neither checked nor sent, as when the storage drops them
-  every: 0s                         # how often the leader verifies the time since the last run, such as 24h; 0s: never
-  refill_gaps: false                # the leader refills the gaps for which highlander was away or rejected writes
+  ignore: []                        # selectors of series to ignore, for example because the storage drops them
+  every: 0s                         # how often the leader runs verify on the period since the last run, such as 24h; 0s: never
+  refill_gaps: false                # the leader refills gaps from times when highlander was unavailable or rejected writes
 
 remote_write: []
-#  - name: lts                      # required: the destination's place in the log belongs to its name
+#  - name: lts                      # required: the destination's position in the log is stored under this name
 #    url: http://lts.example/api/v1/write
 #    protobuf_message: prometheus.WriteRequest    # or io.prometheus.write.v2.Request
 #    remote_timeout: 30s
@@ -92,7 +92,7 @@ remote_write: []
 #    send_native_histograms: true
 #    metadata_config: {send: true}
 #    accepts_repeats: auto          # true or false: whether the storage accepts old samples twice; auto: test it
-#    out_of_order_time_window:      # the storage's own, such as 12h or 0s; it is checked
+#    out_of_order_time_window:      # the storage's setting, such as 12h or 0s; highlander checks it
 #    tenant_header: ""              # the header for the tenant, such as THANOS-TENANT; by default the one that the sender used
 #    newest_first: false            # after an outage, new samples overtake the backlog; needs that window, or VictoriaMetrics
 #    max_backlog_bytes: 0           # 0: limited only by storage.max_bytes
@@ -100,11 +100,11 @@ remote_write: []
 #    verify:                        # how `highlander verify` and `refill` query this storage
 #      # query_url, query_http_config, tenant and ignore, as in the top-level section verify
 #    queue_config:
-#      max_samples_per_send: 150000  # upper limit; the size of requests follows the speed of the link
+#      max_samples_per_send: 150000  # upper limit; the request size adapts to the speed of the link
 #      max_bytes_per_send: 32MiB
 #      max_bytes_per_second: 0      # bandwidth of all requests together, such as 250kB or 2Mbit; 0: no limit
 #      max_shards: 16               # concurrent requests, each with different series
 #      min_backoff: 30ms
 #      max_backoff: 5s
 #      sample_age_limit: 0s         # older samples are dropped; 0s: no limit
-#      batch_send_deadline: 0s      # samples wait this long, and leave regrouped: far fewer bytes; 0s: they do not wait
+#      batch_send_deadline: 0s      # wait this long and regroup samples by series, which sends far fewer bytes; 0s: no wait

@@ -122,8 +122,8 @@ var anchorPattern = regexp.MustCompile(`unknown anchor '.*' referenced`)
 
 // syntaxError makes the error for a file that is not valid YAML.
 func (d *decoder) syntaxError(err error) error {
-	text := anchorPattern.ReplaceAllString(err.Error(), "unknown anchor: a text that begins with * needs quotes")
-	text = strings.ReplaceAll(text, "found character that cannot start any token", "a line is indented with a tab, or a text begins with @, ` or %: expected spaces, or quotes")
+	text := anchorPattern.ReplaceAllString(err.Error(), "unknown anchor: a value that begins with * needs quotes")
+	text = strings.ReplaceAll(text, "found character that cannot start any token", "a line is indented with a tab, or a value begins with @, ` or %: indent with spaces, or quote the value")
 	if m := linePattern.FindStringSubmatch(text); m != nil {
 		line, _ := strconv.Atoi(m[1])
 		return &Error{Origin: d.placeOf(line), Text: "not valid YAML: " + m[2], line: line}
@@ -148,7 +148,7 @@ func (d *decoder) normalizeHTTP(r *RemoteWrite, key string) {
 // unchanged.
 func (d *decoder) boundQueueConfig(q *QueueConfig, key string) {
 	warn := func(key string, got, used any) {
-		d.bounded = append(d.bounded, Warning{Origin: d.origins.find(key).text, Text: fmt.Sprintf("%s: %v is out of bounds, %v is used", key, got, used)})
+		d.bounded = append(d.bounded, Warning{Origin: d.origins.find(key).text, Text: fmt.Sprintf("%s: %v is out of range, using %v instead", key, got, used)})
 	}
 	if q.MaxShards > shardsMax {
 		warn(key+".max_shards", q.MaxShards, shardsMax)

@@ -152,7 +152,7 @@ remote_write:
 	}
 	for _, text := range []string{"node: &a\n  <<: *a\n", "node: &a {<<: [*a, *a, *a, *a, *a, *a, *a, *a]}"} {
 		_, _, err := config.Parse([]byte(text))
-		expect.Error(t, err, nil, "line 1: node: expected other keys to merge (<<), got the same")
+		expect.Error(t, err, nil, "line 1: node: the merge key (<<) refers to the mapping that contains it")
 	}
 }
 
@@ -165,25 +165,25 @@ func TestParseErrorsNameTheLine(t *testing.T) {
 		{"remote_write:\n  - name: a\n    urll: x", `line 3: unknown key "remote_write[0].urll"; did you mean "url"?`},
 		{"remote_write:\n  - oauth2:\n      tls_config:\n        cafile: x", `line 4: unknown key "remote_write[0].oauth2.tls_config.cafile"; did you mean "ca_file"?`},
 		{"remote_write:\n  - write_relabel_configs:\n      - action: drop\n        source_label: [a]", `line 4: unknown key "remote_write[0].write_relabel_configs[0].source_label"; did you mean "source_labels"?`},
-		{"node:\n  id: a\n  id: b", `line 3: node.id: the key was given before, in line 2`},
+		{"node:\n  id: a\n  id: b", `line 3: node.id: the key is already set in line 2`},
 		{"storage:\n  max_share: 0.5", `line 2: storage.max_share: expected a percentage from 1% to 100%, such as 50%, got "0.5"`},
 		{"storage:\n  max_share: 0%", `line 2: storage.max_share: expected a percentage from 1% to 100%, such as 50%, got "0%"`},
 		{"sources:\n  overrides: [{max_lag: soon}]", `line 2: sources.overrides[0].max_lag: expected a duration such as 500ms, 15s, 1m or 1d, got "soon"`},
 		{"sources:\n  max_lag: 5", `line 2: sources.max_lag: expected a duration such as 500ms, 15s, 1m or 1d, got "5"`},
 		{"remote_write:\n  - queue_config:\n      max_shards: many", `line 3: remote_write[0].queue_config.max_shards: expected a whole number, got "many"`},
-		{"node:\n  id: [a]", `line 2: node.id: expected a text, got a list`},
-		{"cluster:\n  join: a:1", `line 2: cluster.join: expected a list of texts, got "a:1"`},
+		{"node:\n  id: [a]", `line 2: node.id: expected a string, got a list`},
+		{"cluster:\n  join: a:1", `line 2: cluster.join: expected a list of strings, got "a:1"`},
 		{"cluster: yes", `line 1: cluster: expected keys with values, got "yes"`},
 		{"remote_write:\n  name: a", `line 2: remote_write: expected a list, got keys with values`},
 		{"hello", `line 1: expected keys with values, got "hello"`},
-		{"remote_write:\n  - headers: [a]", `line 2: remote_write[0].headers: expected names with texts, got a list`},
+		{"remote_write:\n  - headers: [a]", `line 2: remote_write[0].headers: expected a map of strings, got a list`},
 		{"remote_write:\n  - write_relabel_configs:\n      - regex: '('", `remote_write[0].write_relabel_configs: error parsing regexp`},
 		{"remote_write:\n  - name: a\n    basic_auth: {username: u}\n    authorization: {credentials: c}", `line 2: remote_write[0]: at most one of basic_auth, oauth2 & authorization must be configured`},
 		{"node:\n  id: 'a\n", `not valid YAML`},
 		{"node:\n\tid: a\n", `line 2: not valid YAML: a line is indented with a tab`},
 		{"node: {}\n---\nnode: {}\n", `line 2: a second document`},
 		{"remote_write:\n  - name: a\n    url: http://x\n    azuread: {a: b}\n",
-			"line 4: remote_write[0].azuread: highlander cannot authenticate in this way; " +
+			"line 4: remote_write[0].azuread: this authentication method is not supported; " +
 				"expected basic_auth, authorization, oauth2 or sigv4"},
 		{"remote_write: [{name: a, url: http://x, sigv4: {access_key: k}}]", "line 1: remote_write[0].sigv4: must provide a AWS SigV4 Access key and Secret Key"},
 		{"remote_write: [{name: a, url: http://x, sigv4: {regoin: eu}}]", `line 1: unknown key "remote_write[0].sigv4.regoin"; did you mean "region"?`},
@@ -238,7 +238,7 @@ remote_write:
 	if len(warnings) != 2 {
 		t.Fatalf("got %d warnings, want one for all keys and one for a value: %v", len(warnings), warnings)
 	}
-	if got, want := warnings[1].String(), "line 10: remote_write[0].queue_config.max_shards: 200 is out of bounds, 64 is used"; got != want {
+	if got, want := warnings[1].String(), "line 10: remote_write[0].queue_config.max_shards: 200 is out of range, using 64 instead"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	text := warnings[0].String()

@@ -49,7 +49,7 @@ func (d *decoder) currentName(k *yaml.Node, path string) (name string, skip bool
 			continue
 		}
 		if other := d.spelled[o.Key]; other != "" && other != path {
-			d.addError(k.Line, path, "the same setting was given before, as %s; keep only %s", other, o.NewKey)
+			d.addError(k.Line, path, "the same setting is already set as %s; keep only %s", other, o.NewKey)
 			return "", true
 		}
 		if d.spelled == nil {

@@ -23,8 +23,8 @@ func TestOldKeysWorkWithOneWarningEach(t *testing.T) {
 
 func TestFaultsInOldKeys(t *testing.T) {
 	for text, want := range map[string]string{
-		"handover: {margin: 1m}\nstandby: {margin: 2m}": "line 2: standby.margin: the same setting was given before",
-		"standby: {margin: 2m}\nhandover: {margin: 1m}": "line 2: handover.margin: the same setting was given before",
+		"handover: {margin: 1m}\nstandby: {margin: 2m}": "line 2: standby.margin: the same setting is already set",
+		"standby: {margin: 2m}\nhandover: {margin: 1m}": "line 2: handover.margin: the same setting is already set",
 		"handover: {margin: soon}":                      "line 1: handover.margin: expected a duration",
 		"\nhandover: {margin: 1h}":                      "line 2: standby.margin: expected more than",
 		"handover: {margim: 1m}":                        `unknown key "handover.margim"`,

@@ -137,10 +137,10 @@ func DefaultRemoteWrite() RemoteWrite {
 func (r *RemoteWrite) setDefaults() { *r = DefaultRemoteWrite() }
 
 const (
-	noLogin      = "highlander cannot authenticate in this way; expected basic_auth, authorization, oauth2 or sigv4. "
+	noLogin      = "this authentication method is not supported; expected basic_auth, authorization, oauth2 or sigv4. "
 	noAzureLogin = noLogin + "With a client secret, this does the same: oauth2: {client_id: ID, client_secret_file: FILE, " +
 		"token_url: https://login.microsoftonline.com/TENANT/oauth2/v2.0/token, scopes: [https://monitor.azure.com//.default]}"
-	noGoogleLogin = noLogin + "Google Cloud's Managed Service for Prometheus takes no remote write"
+	noGoogleLogin = noLogin + "Google Cloud's Managed Service for Prometheus does not accept remote write"
 )
 
 // prometheusKeys are keys of Prometheus that highlander cannot use. A key with a text is an error with this text, because the storage would
@@ -189,7 +189,7 @@ func validateDestinationNames(c *checker) {
 		case fault != "":
 			c.fail(key, "%s, got %q", fault, r.Name)
 		case twice:
-			c.fail(key, "expected a name of its own, got %q like remote_write[%d]", r.Name, first)
+			c.fail(key, "expected a unique name, got %q, which remote_write[%d] also has", r.Name, first)
 		default:
 			seen[r.Name] = i
 		}
@@ -236,7 +236,7 @@ func validateDestinations(c *checker) {
 		}
 		// Prometheus' library checks the other authentication methods.
 		if kind, _, _ := strings.Cut(r.authKind(), " "); r.SigV4 != nil && kind != "sigv4" {
-			c.fail(key("sigv4"), "expected one way to authenticate, got %s as well", kind)
+			c.fail(key("sigv4"), "expected only one authentication method, got %s as well", kind)
 		}
 		for j, rule := range r.WriteRelabelConfigs {
 			if rule == nil {
@@ -290,7 +290,7 @@ func (c *checker) validateHeader(key, name, value string) {
 	case !headerPattern.MatchString(name):
 		c.fail(key, "expected the name of a header, got %q", maskAfterColon(name))
 	case strings.ContainsAny(value, "\r\n\x00"):
-		c.fail(key, "expected a value of one line for %q", name)
+		c.fail(key, "expected a single-line value for %q", name)
 	}
 }
 

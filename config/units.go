@@ -28,7 +28,7 @@ func (b *Bytes) UnmarshalText(value []byte) error {
 		text += "B"
 	}
 	if strings.ContainsAny(text, "+-") {
-		return errors.New("a size has no sign")
+		return errors.New("a size must not have a sign")
 	}
 	n, err := units.ParseStrictBytes(text)
 	*b = Bytes(n)

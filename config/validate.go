@@ -160,7 +160,7 @@ func validateTLS(c *checker) {
 	if t == (TLS{}) {
 		host, _, err := net.SplitHostPort(c.Cluster.BindAddress)
 		if err == nil && !isLoopback(host) && !c.Cluster.Insecure {
-			c.fail("cluster.bind_address", "other machines can reach %q, so cluster.tls is needed; \"highlander tls\" makes the files. "+
+			c.fail("cluster.bind_address", "other machines can reach %q, so cluster.tls is needed; \"highlander tls\" creates the files. "+
 				"In a trusted network, you can set cluster.insecure: true instead", c.Cluster.BindAddress)
 		}
 		return

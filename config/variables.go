@@ -62,12 +62,12 @@ func (d *decoder) valueOfVariable(reference string, line int, regex string) stri
 		return reference
 	case d.getenv == nil:
 		// The warning does not show the name: it may be a part of a password.
-		d.warnOnce(line, "a value with ${…} is taken literally; --"+ExpandEnvFlag+" puts environment variables there")
+		d.warnOnce(line, "a value with ${…} is taken literally; --"+ExpandEnvFlag+" enables environment variables")
 		return reference
 	case isEscaped:
 		return reference[1:]
 	case d.getenv(name) == "" && !hasFallback:
-		d.addError(line, "", "the environment variable %s is not set, or empty; ${%[1]s:-TEXT} has a default", name)
+		d.addError(line, "", "the environment variable %s is not set or is empty; to give a default, write ${%[1]s:-TEXT}", name)
 	}
 	return cmp.Or(d.getenv(name), fallback)
 }

@@ -75,7 +75,7 @@ func (c *checker) validateShownURL(key, raw, example, fileKey string) {
 	case err != nil, u.Host == "", u.Scheme != "http" && u.Scheme != "https":
 		c.fail(key, "expected a URL such as %s, got %q", example, RedactURL(raw))
 	case RedactURL(raw) != u.String():
-		c.fail(key, "expected a URL without credentials, got %q; they belong in the file of %s", RedactURL(raw), fileKey)
+		c.fail(key, "expected a URL without credentials, got %q; put them in the file that %s names", RedactURL(raw), fileKey)
 	}
 }
 

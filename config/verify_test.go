@@ -18,7 +18,7 @@ func TestVerifySectionIsChecked(t *testing.T) {
 		`{every: 5s}`:                         "1m or more",
 		`{refill_gaps: true}`:                 "expected verify.prometheus and verify.query_url too",
 		`{ignore: ["{"]}`:                     "verify.ignore: expected a selector",
-		`{query_url: "http://me:sesame@lts"}`: `"http://me:xxxxx@lts"; they belong in the file of verify.query_http_config`,
+		`{query_url: "http://me:sesame@lts"}`: `"http://me:xxxxx@lts"; put them in the file that verify.query_http_config names`,
 		`{destination: lts}`:                  "the name of an entry of remote_write",
 	} {
 		c, _, err := config.Parse([]byte("remote_write: [{name: other, url: 'http://lts'}]\nverify: " + section))
@@ -66,7 +66,7 @@ func TestSectionsOfDestinationsAreChecked(t *testing.T) {
 	const atA = `{query_url: "http://a"}`
 	for _, c := range []struct{ first, top, want string }{
 		{`{query_url: "ftp://a"}`, `{}`, "remote_write[0].verify.query_url: expected a URL such as"},
-		{`{query_url: "http://me:sesame@a"}`, `{}`, "in the file of remote_write[0].verify.query_http_config"},
+		{`{query_url: "http://me:sesame@a"}`, `{}`, "in the file that remote_write[0].verify.query_http_config names"},
 		{`{query_url: "http://a", ignore: ["{"]}`, `{}`, "remote_write[0].verify.ignore: expected a selector"},
 		{`{tenant: a}`, `{}`, "remote_write[0].verify.query_url: expected the storage's query API"},
 		{atA, `{destination: first, query_url: "http://b"}`, "line 2: remote_write[0].verify.query_url: contradicts verify.query_url (line 4)"},

@@ -34,9 +34,9 @@ func warnOfTinySizes(c *checker) {
 		}
 	}
 	check("storage.max_bytes", c.Storage.MaxBytes, "a log")
-	check("storage.min_free_bytes", c.Storage.MinFreeBytes, "what a full disk still needs")
+	check("storage.min_free_bytes", c.Storage.MinFreeBytes, "the reserve for a full disk")
 	check("storage.dead_letter_max_bytes", c.Storage.DeadLetterMaxBytes, "dead letters")
-	check("web.max_body_bytes", c.Web.MaxBodyBytes, "a usual write request")
+	check("web.max_body_bytes", c.Web.MaxBodyBytes, "a typical write request")
 	check("standby.buffer_bytes", c.Standby.BufferBytes, "the requests of a standby")
 	for i, r := range c.RemoteWrite {
 		check(destinationKey(i, "max_backlog_bytes"), r.MaxBacklogBytes, "a backlog")

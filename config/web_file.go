@@ -42,7 +42,7 @@ func ParseWebFile(content []byte) (*WebFile, error) {
 	strict := yaml.NewDecoder(bytes.NewReader(content))
 	strict.KnownFields(true)
 	if line := findHtpasswdLine(content); line > 0 {
-		return nil, fmt.Errorf("line %d is as htpasswd prints it, and YAML needs a space after the colon: "+
+		return nil, fmt.Errorf("line %d is in htpasswd format, but YAML needs a space after the colon: "+
 			"expected USER: HASH, indented below basic_auth_users", line)
 	}
 	if err := cmp.Or(yaml.Unmarshal(content, file), strict.Decode(new(web.Config))); err != nil && !errors.Is(err, io.EOF) {
@@ -71,7 +71,7 @@ func checkPasswordHashes(path string) error {
 	}
 	for _, user := range slices.Sorted(maps.Keys(file.Users)) {
 		if _, err := bcrypt.Cost([]byte(file.Users[user])); err != nil {
-			return fmt.Errorf("expected a bcrypt hash as the password of user %q, as \"htpasswd -nB\" makes it",
+			return fmt.Errorf("expected a bcrypt hash as the password of user %q, such as \"htpasswd -nB\" prints",
 				maskAfterColon(user))
 		}
 	}
@@ -92,7 +92,7 @@ func validateWebFile(c *checker) {
 	case err != nil:
 		c.fail("web.config_file", "%s: %v", c.Web.ConfigFile, err)
 	case len(file.RateLimit) > 0:
-		c.fail("web.config_file", "expected no rate_limit in %s: it would answer 429, and Prometheus drops the samples of such requests", c.Web.ConfigFile)
+		c.fail("web.config_file", "expected no rate_limit in %s: it would respond with 429, and Prometheus drops the samples of such requests", c.Web.ConfigFile)
 	default:
 		for i, p := range c.Web.Permissions {
 			if len(p.Certificates) > 0 && !strings.Contains(file.TLS.ClientAuth, "Verify") {
