@@ -76,7 +76,7 @@ func (b *bootstrap) startOrJoin(ctx context.Context, own Identity) (reason strin
 		return "waiting for the leader of cluster " + own.Cluster, nil
 	}
 	if len(addresses) == 0 {
-		b.node.logger.Info("creating a new cluster with this node alone", "name", own.Name)
+		b.node.logger.Info("creating a new single-node cluster", "name", own.Name)
 		return "", b.startCluster(uuid.NewString(), true, []transport.Peer{b.node.port.Self()})
 	}
 	answers := askForReports(ctx, b.node.port.Dialer, addresses)
@@ -194,7 +194,7 @@ func (b *bootstrap) startWithAllNodes(ctx context.Context, own Identity, answers
 		if r := a.report; r.UUID != own.UUID && r.Set == nil {
 			return fmt.Sprintf("waiting for %s (%s) to reach all nodes of its cluster.join", r.Name, r.Address), nil
 		} else if r.UUID != own.UUID && !slices.Equal(r.Set, set) {
-			return fmt.Sprintf("cluster.join of %s (%s) means %d nodes, %s; of this node %d, %s: make the lists the same, and restart",
+			return fmt.Sprintf("cluster.join resolves to different nodes: on %s (%s) to %d (%s), on this node to %d (%s); make the lists the same, and restart",
 				r.Name, r.Address, len(r.Set), strings.Join(r.Set, " "), len(set), strings.Join(set, " ")), nil
 		}
 	}
@@ -215,7 +215,7 @@ func listDistinctNodes(answers []answer) (nodes []transport.Peer, reason string)
 		if twin < 0 {
 			nodes = append(nodes, a.report.Peer)
 		} else if nodes[twin].UUID != a.report.UUID {
-			return nil, fmt.Sprintf("%s and %s both call themselves %q: give each node its own node.id, and an empty data directory", nodes[twin].Address, a.report.Address, a.report.Name)
+			return nil, fmt.Sprintf("%s and %s are both named %q: give each node its own node.id and an empty data directory", nodes[twin].Address, a.report.Address, a.report.Name)
 		}
 	}
 	slices.SortFunc(nodes, func(a, b transport.Peer) int { return strings.Compare(a.UUID, b.UUID) })
@@ -247,7 +247,7 @@ type promiseRequest struct {
 
 func (b *bootstrap) servePromise(_ context.Context, request promiseRequest) error {
 	if !slices.Equal(*b.resolved.Load(), request.Set) {
-		return fmt.Errorf("%w: the nodes are not those of this node's cluster.join", errRefused)
+		return fmt.Errorf("%w: the nodes do not match this node's cluster.join", errRefused)
 	}
 	if err := b.node.dir.promiseTo(request.Cluster, false); err != nil {
 		return fmt.Errorf("%w: %w", errRefused, err)

@@ -17,7 +17,7 @@ func TestNodesThatDisagreeStartNoCluster(t *testing.T) {
 		"no response from n3.test:6746": func(nodes []*node) []*node { return nodes[:2] },
 		"make the lists the same":       func(nodes []*node) []*node { nodes[0].join = nodes[0].join[:2]; return nodes },
 		"does not name this node":       func(nodes []*node) []*node { nodes[0].join = nodes[0].join[1:]; return nodes },
-		`both call themselves "n2"`:     func(nodes []*node) []*node { nodes[0].name = "n2"; return nodes },
+		`are both named "n2"`:           func(nodes []*node) []*node { nodes[0].name = "n2"; return nodes },
 	} {
 		t.Run(want, func(t *testing.T) {
 			nodes := newRig(t).nodes(3)
@@ -114,7 +114,7 @@ func TestFirstNodeLostBeforeTheOthersHeldAnEntry(t *testing.T) {
 // CLU-1: a node with entries promises to join no other cluster.
 func TestFirstEntryBindsTheNode(t *testing.T) {
 	_, one := startOne(t)
-	want := "409 Conflict: refused: node n1 belongs to cluster " + one.cluster() + " and holds entries"
+	want := "409 Conflict: refused: node n1 belongs to cluster " + one.cluster() + " and already has log entries"
 	expect.Error(t, one.post("/cluster/v1/promise", `{"cluster":"other"}`), nil, want)
 }
 

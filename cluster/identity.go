@@ -86,7 +86,7 @@ func decodeIdentity(text []byte) (Identity, error) {
 	case err != nil:
 		return Identity{}, fmt.Errorf("%w: %w", ErrDamaged, err)
 	case id.Version != identityVersion || id.Name == "" || id.UUID == "":
-		return Identity{}, fmt.Errorf("%w: it lacks the version, the node's name or its UUID", ErrDamaged)
+		return Identity{}, fmt.Errorf("%w: the version, the node's name or its UUID is missing", ErrDamaged)
 	}
 	return id, nil
 }
@@ -259,7 +259,7 @@ func (d *Dir) reserveSpace() {
 func (d *Dir) promiseTo(cluster string, alone bool) error {
 	return d.changeIdentity(func(id *Identity) error {
 		if id.HasEntries {
-			return fmt.Errorf("node %s belongs to cluster %s and holds entries of it", id.Name, id.Cluster)
+			return fmt.Errorf("node %s belongs to cluster %s and already has log entries", id.Name, id.Cluster)
 		}
 		id.Cluster, id.Alone = cluster, alone
 		return nil

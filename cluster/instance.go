@@ -117,7 +117,7 @@ func (i *instance) checkCandidateRoom() error {
 	err := i.node.opts.CheckCandidateRoom()
 	if err != nil {
 		err = fmt.Errorf("%w: %w", errNoRoom, err)
-		i.node.warnings.warn("this node asks for no votes until the disk has room", "err", err)
+		i.node.warnings.warn("this node does not stand for election until its disk has room", "err", err)
 	}
 	return err
 }
@@ -232,7 +232,7 @@ func (i *instance) stop() {
 	}
 	if i.store != nil {
 		if err := i.store.Term.Close(); err != nil {
-			i.node.logger.Warn("cannot close the file of term and vote; nothing is lost", "err", err)
+			i.node.logger.Warn("cannot close the file with Raft's term and vote; nothing is lost", "err", err)
 		}
 	}
 }

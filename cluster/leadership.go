@@ -190,7 +190,7 @@ func (l *Leadership) askVoters() error {
 		}
 	}
 	if agreed < majority || l.instance.leadership() != l {
-		return fmt.Errorf("%w: %d of %d voters know of no later term than %d", ErrNotLeader, agreed, len(voters), l.term)
+		return fmt.Errorf("%w: only %d of %d voters confirm term %d", ErrNotLeader, agreed, len(voters), l.term)
 	}
 	return nil
 }

@@ -84,7 +84,7 @@ func (m *membership) makeChange(ctx context.Context, request changeRequest) erro
 	case m.changing <- struct{}{}:
 		defer func() { <-m.changing }()
 	case <-ctx.Done():
-		return fmt.Errorf("another change of nodes is under way: %w", context.Cause(ctx))
+		return fmt.Errorf("another membership change is in progress: %w", context.Cause(ctx))
 	}
 	i := m.node.current.Load()
 	if i == nil || !m.node.IsLeader() {
@@ -116,12 +116,12 @@ func (m *membership) addNode(ctx context.Context, i *instance, peer transport.Pe
 	if old, known := findMember(members, peer.UUID); known && old.Address == peer.Address {
 		return nil
 	} else if known {
-		m.node.logger.Info("a node has another address now", "name", peer.Name, "uuid", peer.UUID, "address", peer.Address)
+		m.node.logger.Info("a node's address has changed", "name", peer.Name, "uuid", peer.UUID, "address", peer.Address)
 		return m.setMember(ctx, i, member{peer, old.voter})
 	}
 	for _, other := range members {
 		if other.Name == peer.Name && m.isAlive(ctx, other.UUID) {
-			return fmt.Errorf("%w: the name %q is that of a node that is alive (uuid %s, %s): give this one another node.id", errRefused, other.Name, other.UUID, other.Address)
+			return fmt.Errorf("%w: the name %q is used by a running node (uuid %s, %s): give this node a different node.id", errRefused, other.Name, other.UUID, other.Address)
 		}
 	}
 	if len(members) >= nodesMax && !slices.ContainsFunc(members, func(old member) bool { return old.Name == peer.Name }) {
@@ -463,5 +463,5 @@ func findMemberByName(members []member, nameOrUUID string) (match member, err er
 	case 0:
 		return match, fmt.Errorf("%w: %q; the nodes are %s", ErrUnknownNode, nameOrUUID, strings.Join(all, ", "))
 	}
-	return match, fmt.Errorf("%w: %d nodes are called %q; say which by UUID: %s", errRefused, len(found), nameOrUUID, strings.Join(found, ", "))
+	return match, fmt.Errorf("%w: %d nodes are called %q; specify one by its UUID: %s", errRefused, len(found), nameOrUUID, strings.Join(found, ", "))
 }

@@ -90,7 +90,7 @@ func TestEndedRequestChangesNoNodes(t *testing.T) {
 	duringChange <- func(leader *node) { waited <- remove(leader) }
 	expect.Error(t, leader.Remove(patientContext(t), "nobody", true), cluster.ErrUnknownNode, "")
 	expect.Equal(t, "requests during the change", len(waited), 1)
-	expect.Error(t, <-waited, context.Canceled, "another change of nodes is under way")
+	expect.Error(t, <-waited, context.Canceled, "another membership change is in progress")
 	for range 10 { // the change could begin although its context has ended
 		expect.Error(t, remove(leader), context.Canceled, "")
 	}
@@ -283,7 +283,7 @@ func TestJoinIsRefused(t *testing.T) {
 	check(joiner, "ssh.test:22", "not a highlander cluster port")
 	check(joiner, joiner.address, "is this node itself")
 	check(joiner, empty.address, "belongs to no cluster yet")
-	check(twin, one.address, "is alive")
+	check(twin, one.address, "is used by a running node")
 	acked := rig.proposeBatches("mine", 10, 10, joiner)
 	check(joiner, one.address, "has accepted samples")
 	joiner.mustHold(acked)

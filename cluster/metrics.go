@@ -20,7 +20,7 @@ func newMetrics(reg prometheus.Registerer, n *Node) *metrics {
 	m := &metrics{
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "highlander_cluster_connections_refused_total",
-			Help: "Connections to the cluster port that this node refused, by reason: handshake (not understood, or without a proof), identity (meant for another node or cluster).",
+			Help: "Connections to the cluster port that this node refused, by reason: handshake (invalid or not authenticated), identity (meant for another node or cluster).",
 		}, []string{"reason"}),
 		electionsWon: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "highlander_raft_elections_won_total",

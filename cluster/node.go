@@ -105,7 +105,7 @@ func (n *Node) noteRefusal(g transport.Greeting, reason error) {
 func (n *Node) noteOldPeer(err error) {
 	if errors.Is(err, transport.ErrOldPeer) {
 		n.metOldPeer.Store(new(time.Now()))
-		n.warnings.warn("this node cannot connect to another one", "err", err)
+		n.warnings.warn("this node cannot connect to another node", "err", err)
 	}
 }
 

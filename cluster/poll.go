@@ -173,7 +173,7 @@ func (p *poller) askNodes(ctx context.Context, i *instance, seen *observation) (
 				return // the refusal came from another node: a node that is down is looked for at the addresses of all nodes
 			}
 			// The other node lost its disk, or the cluster was recovered without this node.
-			p.node.warnings.warn("another node refuses the connections of this one", "name", node.Name, "address", refused.Address, "reason", refused.Reason)
+			p.node.warnings.warn("another node refuses connections from this node", "name", node.Name, "address", refused.Address, "reason", refused.Reason)
 			status := NodeStatus{Failure: refused.Error()}
 			switch refused.UUID {
 			case node.UUID:
@@ -245,7 +245,7 @@ func (p *poller) endRemovedNode() {
 		return
 	}
 	p.changeIdentity(func(id *Identity) { id.Left = true })
-	n.logger.Error("this node was removed from its cluster and stops; to join again as a new node, start it once more, with --cluster.rejoin")
+	n.logger.Error("this node was removed from its cluster and stops; to join again as a new node, restart it with --cluster.rejoin")
 	n.end(errRemoved)
 }
 

@@ -153,7 +153,7 @@ func TestConfirmNoticesLaterTerm(t *testing.T) {
 	term := leader.Stats().Term
 	rig.makeLeader(others(nodes, leader)[0], nodes...)
 	rig.makeLeader(leader, nodes...)
-	expect.Error(t, leader.ConfirmStaleLeadership(t.Context(), term), cluster.ErrNotLeader, "know of no later term")
+	expect.Error(t, leader.ConfirmStaleLeadership(t.Context(), term), cluster.ErrNotLeader, "voters confirm term")
 }
 
 // While a node is down, Confirm does not look for it each time. Each search costs the other nodes a handshake.

@@ -87,7 +87,7 @@ func (t *raftTransport) passRPC(rpc raft.RPC) {
 			answer.Error = t.instance.markHasEntries()
 		}
 		if answer.Error != nil {
-			t.instance.node.warnings.warn("this node could not handle a raft request of another node", "err", answer.Error)
+			t.instance.node.warnings.warn("this node could not handle a raft request from another node", "err", answer.Error)
 		}
 		rpc.Respond(answer.Response, answer.Error)
 	case <-t.instance.ended:

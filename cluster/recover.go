@@ -43,7 +43,7 @@ type RecoverOptions struct {
 func Recover(ctx context.Context, dir *Dir, log raft.LogStore, opts RecoverOptions) error {
 	own := dir.Identity()
 	if !own.HasEntries {
-		return errors.New("recover: this node has never held an entry; there is nothing to recover")
+		return errors.New("recover: this node has never had a log entry; there is nothing to recover")
 	}
 	if err := transport.CheckAddress("cluster.advertise_address", opts.AdvertiseAddress); err != nil {
 		return fmt.Errorf("recover: %w", err)
@@ -110,8 +110,8 @@ func (o RecoverOptions) checkRecoveryNeeded(ctx context.Context, dir *Dir, end r
 				reports[r.Name] = r
 				leads = leads || r.Leads
 			case r.Leader != "" && !o.Force:
-				return fmt.Errorf("%s (%s) belongs to another cluster, which has a leader; perhaps that was recovered already: then move the data "+
-					"directory of this node away and start it, and it joins; else add --force", r.Name, r.Address)
+				return fmt.Errorf("%s (%s) belongs to another cluster, which has a leader; if that cluster was already recovered, move the data "+
+					"directory of this node away and start the node, so that it joins; otherwise add --force", r.Name, r.Address)
 			}
 		}
 		if !sleep(ctx, bootstrapInterval) {
@@ -147,10 +147,10 @@ func (o RecoverOptions) checkAnswers(own Identity, end raftstore.LogEnd, reports
 // explainUnclearAnswers returns an error if something answers at a node's address but could not be asked for a leader. The error says what
 // to do. With Force there is no error, unless it may be a node with a leader.
 func (o RecoverOptions) explainUnclearAnswers(unclear error) error {
-	advice := "add --force if this is no node of the cluster"
+	advice := "add --force if that is not a node of the cluster"
 	switch {
 	case errors.Is(unclear, transport.ErrOldPeer): // it may have a leader
-		advice = "nothing needs to be recovered for that"
+		advice = "this does not need a recovery"
 	case o.TLS == TLSFiles{} && !o.Insecure: // perhaps the command was started without the node's configuration; Force would be wrong then
 		advice = "give this command the configuration file or the flags that the stopped node runs with"
 	case refusesCertificate(unclear): // this is a node of the cluster, and it may have a leader
@@ -158,7 +158,7 @@ func (o RecoverOptions) explainUnclearAnswers(unclear error) error {
 	case o.Force:
 		return nil
 	}
-	return fmt.Errorf("cannot ask whether there is a leader: %w; %s", unclear, advice)
+	return fmt.Errorf("cannot check whether there is a leader: %w; %s", unclear, advice)
 }
 
 // refusesCertificate reports whether a connection failed because a certificate has expired, or because a node of the cluster has refused

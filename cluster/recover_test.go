@@ -79,9 +79,9 @@ func TestRecoverBesideUnclearAnswers(t *testing.T) {
 	}))
 	join := func(o *cluster.RecoverOptions) { o.Join = []string{lost.address} }
 	insecure := func(o *cluster.RecoverOptions) { o.Insecure = true }
-	expect.Error(t, left.recover(join), nil, "perhaps it speaks TLS, which this node does only with cluster.tls; give this command the configuration file or the flags")
+	expect.Error(t, left.recover(join), nil, "perhaps it speaks TLS, but cluster.tls is not set on this node; give this command the configuration file or the flags")
 	expect.Error(t, left.recover(force), nil, "give this command the configuration file or the flags that the stopped node runs with")
-	expect.Error(t, left.recover(insecure), nil, "add --force if this is no node of the cluster")
+	expect.Error(t, left.recover(insecure), nil, "add --force if that is not a node of the cluster")
 	hangs.Store(true)
 	expect.NoError(t, left.recover())
 	hangs.Store(false)
@@ -127,7 +127,7 @@ func TestRecoverKeepsEveryEntry(t *testing.T) {
 	gone[1].kill()
 	gone[0].kill()
 	beside := func(o *cluster.RecoverOptions) { o.Join = []string{left.address} }
-	expect.Error(t, gone[0].recover(beside), nil, "perhaps that was recovered already")
+	expect.Error(t, gone[0].recover(beside), nil, "if that cluster was already recovered")
 	for _, n := range gone {
 		n.wipe()
 		n.start()

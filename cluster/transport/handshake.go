@@ -68,7 +68,7 @@ func (e *RefusedError) Error() string {
 func CheckGreeting(g Greeting, self Peer) (refusal string) {
 	switch {
 	case g.Stream == streamProof:
-		return "this node has cluster.insecure and accepts no proof: set it on all nodes or on none"
+		return "this node has cluster.insecure and does not authenticate other nodes: set it on all nodes or on none"
 	case g.Stream != StreamRaft && g.Stream != StreamHTTP:
 		return fmt.Sprintf("unknown stream %q", g.Stream)
 	case g.Target != self.UUID && (g.Stream == StreamRaft || g.Target != ""):
@@ -126,9 +126,9 @@ func exchangeFrames(conn net.Conn, address string, message any) (a answer, err e
 	case err == nil:
 		return a, nil
 	case secured && IsCertificateError(err):
-		err = fmt.Errorf("%w; the node there refuses this node's certificate, and its log says why", err)
+		err = fmt.Errorf("%w; the remote node refuses this node's certificate, and its log says why", err)
 	case !secured && hungUp(err): // a port that expects TLS closes the connection
-		err = fmt.Errorf("%w; perhaps it speaks TLS, which this node does only with cluster.tls", err)
+		err = fmt.Errorf("%w; perhaps it speaks TLS, but cluster.tls is not set on this node", err)
 	}
 	return a, fmt.Errorf("%s: %w", address, err)
 }

@@ -128,12 +128,12 @@ func (k *loopbackKey) proveTo(conn net.Conn, address string) error {
 	}
 	key, err := readKey(a.Proof.Dir)
 	if err != nil {
-		return fmt.Errorf("%s: cannot read the key of the node there: %w; %s", address, err, proofHint)
+		return fmt.Errorf("%s: cannot read the key of the remote node: %w; %s", address, err, proofHint)
 	}
 	s := session{own.Nonce, a.Proof.Nonce, conn.LocalAddr(), conn.RemoteAddr()}
 	a, err = exchangeFrames(conn, address, proof{MAC: s.makeProof(key, roleDialling)})
 	if err == nil && !hmac.Equal(a.Proof.MAC, s.makeProof(k.text, roleDialled)) {
-		err = fmt.Errorf("%s: the node there gave a wrong proof; %s", address, proofHint)
+		err = fmt.Errorf("%s: the remote node failed authentication; %s", address, proofHint)
 	}
 	return err
 }
@@ -145,7 +145,7 @@ func (k *loopbackKey) demandProof(conn net.Conn) error {
 		return err
 	}
 	if theirs.Stream != streamProof {
-		return errors.New("no proof was given; " + proofHint)
+		return errors.New("the connecting node did not authenticate; " + proofHint)
 	}
 	own := proof{Nonce: rand.Text(), Dir: k.dir}
 	if err := writeFrame(conn, answer{Proof: own}); err != nil {
@@ -156,11 +156,11 @@ func (k *loopbackKey) demandProof(conn net.Conn) error {
 	}
 	s := session{theirs.Nonce, own.Nonce, conn.RemoteAddr(), conn.LocalAddr()}
 	if !hmac.Equal(second.MAC, s.makeProof(k.text, roleDialling)) {
-		return errors.New("wrong proof; " + proofHint)
+		return errors.New("authentication failed; " + proofHint)
 	}
 	key, err := readKey(theirs.Dir)
 	if err != nil {
-		return fmt.Errorf("cannot read the key of the dialling node: %w; %s", err, proofHint)
+		return fmt.Errorf("cannot read the key of the connecting node: %w; %s", err, proofHint)
 	}
 	return writeFrame(conn, answer{Proof: proof{MAC: s.makeProof(key, roleDialled)}})
 }

@@ -48,7 +48,7 @@ func TestAnotherUserAtThePort(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
-		let, denied, unproved := bytes.Count(out, []byte("key true: <nil>")), bytes.Count(out, []byte("permission denied")), bytes.Count(out, []byte("no proof was given"))
+		let, denied, unproved := bytes.Count(out, []byte("key true: <nil>")), bytes.Count(out, []byte("permission denied")), bytes.Count(out, []byte("did not authenticate"))
 		if uid == 0 && let != 4 || uid != 0 && (let != 0 || denied != 4) || unproved != 4 {
 			t.Errorf("user %d: let in %d times, could not read the key %d times, gave no proof %d times\n%s", uid, let, denied, unproved, out)
 		}
@@ -101,7 +101,7 @@ func TestProofsWithoutTheKeyAreRefused(t *testing.T) {
 		"an old nonce":       func(p proofInput) []byte { p.dialledNonce = rand.Text(); return p.mac() },
 		"another connection": func(p proofInput) []byte { p.diallingEnd = elsewhere; return p.mac() },
 	} {
-		if a := prove(forge); !strings.Contains(a.Refusal, "wrong proof") || a.Proof != nil {
+		if a := prove(forge); !strings.Contains(a.Refusal, "authentication failed") || a.Proof != nil {
 			t.Errorf("%s: answer %+v", name, a)
 		}
 	}
@@ -127,7 +127,7 @@ func TestStrangerCannotPassForANode(t *testing.T) {
 	dialerIn(t, otherDir)
 	for _, dir := range []string{ownDir, otherDir} {
 		_, err := greetImpostor(t, d, dir, nil)
-		expect.Error(t, err, nil, "wrong proof")
+		expect.Error(t, err, nil, "the remote node failed authentication")
 	}
 }
 
@@ -138,7 +138,7 @@ func TestOnlyValidKeyFilesAreRead(t *testing.T) {
 	d, good := dialerIn(t, goodDir)
 	checkRefused := func(t *testing.T, dir string) {
 		_, err := greetImpostor(t, d, dir, nil)
-		expect.Error(t, err, nil, "cannot read the key of the node there")
+		expect.Error(t, err, nil, "cannot read the key of the remote node")
 	}
 	// startIn starts a node in a directory. It requires that both sides use the key in the file, and returns that key.
 	startIn := func(t *testing.T, dir string) string {
@@ -181,7 +181,7 @@ func TestOnlyValidKeyFilesAreRead(t *testing.T) {
 func TestNodesThatGiveNoProof(t *testing.T) {
 	open := listen(t, func(o *transport.Options) { o.Insecure = true })
 	err := greet(t, newTestDialer(t, nil), open.BoundAddress(), hello)
-	expect.Error(t, err, nil, "refused the connection: this node has cluster.insecure and accepts no proof: set it on all nodes or on none")
+	expect.Error(t, err, nil, "refused the connection: this node has cluster.insecure and does not authenticate other nodes: set it on all nodes or on none")
 	err = greet(t, newTestDialer(t, insecure), listen(t, nil).BoundAddress(), hello)
 	expect.Error(t, err, nil, "configure cluster.tls, or cluster.insecure")
 }

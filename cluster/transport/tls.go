@@ -74,7 +74,7 @@ func (c *certificates) currentConfig() (*tls.Config, error) {
 func newTLSConfig(pem [3][]byte) (*tls.Config, error) {
 	authority := x509.NewCertPool()
 	if !authority.AppendCertsFromPEM(pem[0]) {
-		return nil, errors.New("the file of the authority holds no certificate")
+		return nil, errors.New("the CA file contains no certificate")
 	}
 	own, err := tls.X509KeyPair(pem[1], pem[2])
 	if err != nil {

@@ -125,7 +125,7 @@ func TestOnlyCertificatesForNodesAreAccepted(t *testing.T) {
 	}
 	port, plain := listen(t, func(o *transport.Options) { withTLS(&o.DialOptions) }), newTestDialer(t, insecure)
 	for _, g := range everyGreeting() {
-		expect.Error(t, greet(t, plain, port.BoundAddress(), g), nil, "only with cluster.tls")
+		expect.Error(t, greet(t, plain, port.BoundAddress(), g), nil, "cluster.tls is not set on this node")
 	}
 }
 

@@ -49,7 +49,7 @@ func (r *reloader) followDisk() {
 	}
 	running.Storage.MaxBytes = limit
 	r.putIntoForce(&running)
-	r.logger.Info("the disk has more room, so the log may grow larger", "max_bytes", int64(limit))
+	r.logger.Info("the disk has more space, so the log's size limit was raised", "max_bytes", int64(limit))
 }
 
 func (r *reloader) putIntoForce(running *config.Config) {

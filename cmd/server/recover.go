@@ -25,7 +25,7 @@ import (
 // goes on, unless they have a leader or a newer log.
 func Recover(ctx context.Context, c config.Config, force bool, logger *slog.Logger) (err error) {
 	if !cluster.HasNode(c.Storage.Path) { // a mistyped path must not become a new data directory
-		return fmt.Errorf("recover: there is no node's data in %s (--storage.path says which data directory is meant)", c.Storage.Path)
+		return fmt.Errorf("recover: there is no node data in %s (set the data directory with --storage.path)", c.Storage.Path)
 	}
 	if err := checkOwner(c.Storage.Path); err != nil {
 		return fmt.Errorf("recover: %w", err)

@@ -29,7 +29,7 @@ func TestRecoverLeavesOtherDirectoriesAlone(t *testing.T) {
 	dir := t.TempDir()
 	c := config.Default()
 	for _, c.Storage.Path = range []string{dir, filepath.Join(dir, "none")} {
-		expect.Error(t, server.Recover(t.Context(), c, false, slog.New(slog.DiscardHandler)), nil, "no node's data in "+c.Storage.Path)
+		expect.Error(t, server.Recover(t.Context(), c, false, slog.New(slog.DiscardHandler)), nil, "no node data in "+c.Storage.Path)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, error %v", left, err)

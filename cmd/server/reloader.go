@@ -82,7 +82,7 @@ func (r *reloader) reload() error {
 		return err
 	}
 	if next.RemoteWrite == nil && len(r.config.Load().RemoteWrite) > 0 { // writes would be accepted, and none delivered
-		return fmt.Errorf("%s: remote_write is missing, as if the file were cut short: to remove all destinations, write remote_write: []",
+		return fmt.Errorf("%s: remote_write is missing, so the file may be truncated: to remove all destinations, write remote_write: []",
 			r.options.ConfigFile)
 	}
 	wanted, limit, err := r.chooseLimit(next.Storage)
@@ -119,6 +119,6 @@ func (r *reloader) awaitDelivery() {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	if err := r.egress.AwaitChanges(ctx); err != nil {
-		r.logger.Warn("a reload takes effect late", "err", err)
+		r.logger.Warn("delivery has not switched to the reloaded configuration yet", "err", err)
 	}
 }

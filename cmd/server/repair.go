@@ -19,7 +19,7 @@ import (
 func Repair(ctx context.Context, c config.Config, force bool) (result RepairResult, err error) {
 	dir := c.Storage.Path
 	if !cluster.HasNode(dir) && !repair.IsInterrupted(dir) {
-		return result, fmt.Errorf("there is no node's data in %s (--storage.path says which data directory is meant)", dir)
+		return result, fmt.Errorf("there is no node data in %s (set the data directory with --storage.path)", dir)
 	}
 	if err := checkOwner(dir); err != nil {
 		return result, err
@@ -46,7 +46,7 @@ func (s *Server) completeRepair(ctx context.Context) (err error) {
 	}
 	added, err := repair.Complete(ctx, repair.Options{Config: &c, SegmentBytes: segmentBytes(c.Storage), Now: time.Now()})
 	for _, name := range added {
-		s.logger.Warn("the repaired log did not name this destination, so it gets all batches that the log has", "destination", name)
+		s.logger.Warn("the repaired log has no record of this destination, so it gets all batches in the log", "destination", name)
 	}
 	return err
 }

@@ -27,7 +27,7 @@ func (s *Server) listRepairLoss(ctx context.Context) error {
 		}
 		op.Time = s.options.Now().UnixMilli()
 		if err := s.proposer().commit(ctx, op); err != nil && ctx.Err() == nil {
-			s.logger.Debug("cannot write the loss of a repair into the list of gaps; the leader tries again", "err", err)
+			s.logger.Debug("cannot record the samples lost in a repair as a gap; the leader tries again", "err", err)
 		}
 	}
 	return nil

@@ -206,7 +206,7 @@ func (s *Server) openLog(ctx context.Context) error {
 		return err
 	}
 	if s.options.Config.Storage.MaxBytes == 0 {
-		s.logger.Info("storage.max_bytes is not set to a size, so the size of the disk decides how large the log may grow", "max_bytes", int64(c.Storage.MaxBytes))
+		s.logger.Info("storage.max_bytes is not set to a size, so the log's size limit is derived from the size of the disk", "max_bytes", int64(c.Storage.MaxBytes))
 	}
 	conversion := legacy.Options{SegmentBytes: segmentBytes(c.Storage), FreeBytes: disk.FreeBytes, Logger: s.logger}
 	if err := legacy.Convert(ctx, dir, conversion); err != nil {

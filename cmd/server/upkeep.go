@@ -38,7 +38,7 @@ func (u *upkeep) runOnLeader(ctx context.Context) error {
 			continue // wait until all members answer: one may have an older version, or a configuration file with more destinations
 		}
 		if err := u.raiseFeatureLevel(ctx, members); err != nil && ctx.Err() == nil {
-			u.logger.Debug("cannot write into the log that all nodes support a newer format; the leader tries again", "err", err)
+			u.logger.Debug("cannot raise the feature level; the leader tries again", "err", err)
 		}
 		for _, name := range u.findUnusedDestinations(members, u.now()) {
 			if err := u.commit(ctx, &fsm.DestinationOp{Op: fsm.OpForget, Name: name, Time: u.now().UnixMilli()}); err != nil {

@@ -107,7 +107,7 @@ func (p *Port) CheckFile() error {
 }
 
 // ErrClosed means that all TLS handshakes fail, or that all requests get 503.
-var ErrClosed = errors.New("the port serves no new client")
+var ErrClosed = errors.New("the port cannot serve new clients")
 
 // closedListener accepts no connection. With it, the toolkit prepares the HTTP server for TLS, and returns at once.
 type closedListener struct{ net.Listener }

@@ -35,9 +35,9 @@ func (f *webFiles) readFile() (*webFile, error) {
 	switch {
 	case err != nil:
 	case f.good != nil && len(f.good.Users) > 0 && len(next.Users) == 0: // a file is empty for a moment while it is rewritten
-		err = errors.New("it has no basic_auth_users any more: only a restart turns passwords off")
+		err = errors.New("it no longer has basic_auth_users: turning passwords off needs a restart")
 	case f.good != nil && f.good.HasTLS() != next.HasTLS():
-		err = errors.New("only a restart turns TLS on or off")
+		err = errors.New("turning TLS on or off needs a restart")
 	default:
 		f.good = next
 	}
