@@ -21,7 +21,7 @@ func (e *Egress) AwaitChanges(ctx context.Context) error {
 	case <-done:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("the change is recorded, but delivery does not follow it yet: %w", context.Cause(ctx))
+		return fmt.Errorf("the change is recorded, but delivery has not applied it yet: %w", context.Cause(ctx))
 	}
 }
 

@@ -133,8 +133,8 @@ func (d *delivery) whyIdle(dest *fsm.Destination) (state, why string) {
 	case d.target == nil:
 		return Blocked, "not in the leader's configuration: put it back there, or forget it"
 	case d.target.Positional && dest.URL != d.target.public:
-		return Blocked, fmt.Sprintf("the backlog is for %s, but the leader's flag says %s: to send it there, replace the flag by a destination "+
-			"with the name %[3]s in the file; to drop it, run `highlander destination forget %[3]s`", dest.URL, d.target.public, d.lane.Destination)
+		return Blocked, fmt.Sprintf("the backlog is for %s, but the leader's flag says %s: to send it there, replace the flag with a destination "+
+			"named %[3]s in the file; to drop it, run `highlander destination forget %[3]s`", dest.URL, d.target.public, d.lane.Destination)
 	}
 	return "", ""
 }

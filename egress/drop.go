@@ -32,7 +32,7 @@ func (e *Egress) Skip(ctx context.Context, name string, to uint64) error {
 		return fmt.Errorf("cannot skip to %d: the log ends at %d", to, applied)
 	}
 	if to < dest.Cursor && len(dest.Tenants) == 0 {
-		return fmt.Errorf("cannot skip to %d: destination %q is at %d already", to, name, dest.Cursor)
+		return fmt.Errorf("cannot skip to %d: destination %q is already at %d", to, name, dest.Cursor)
 	}
 	return e.drop(ctx, DroppedSkipped, to, name)
 }

@@ -55,7 +55,7 @@ func (d *delivery) reach() (reach time.Duration, whyNot string) {
 	case window < 0:
 		return 0, "out_of_order_time_window says that the storage has no window"
 	case isContradicted:
-		return 0, "the storage does not have the window that out_of_order_time_window names"
+		return 0, "the storage does not have the window that is set in out_of_order_time_window"
 	case window > 0:
 		return probe.Reliable(window), ""
 	}
@@ -189,9 +189,9 @@ func (d *delivery) planJump(ctx context.Context) (need *probe.Need, whyNot strin
 	case !d.jumpedAt.IsZero(): // on a link that is up, another jump would only leave another gap
 		return nil, ""
 	case dest.HasLanesInOrder():
-		return nil, "a tenant, a group or a replay has a cursor of its own"
+		return nil, "a tenant, a group or a replay has a separate cursor"
 	case len(parts) >= fsm.OvertakenMax:
-		return nil, "the backlogs of too many outages wait already"
+		return nil, "too many backlogs from earlier outages are still waiting"
 	}
 	for _, part := range parts {
 		own -= part.Backlog.Samples
@@ -263,7 +263,7 @@ func (d *delivery) describeEvidence() string {
 	case d.windowTest != nil:
 		return "repeats were accepted"
 	case d.memory.claim != nil:
-		return "as configured; this destination accepts every sample, so it can confirm nothing"
+		return "as configured; this destination accepts every sample, so the window cannot be confirmed"
 	default:
 		return "the default retention of VictoriaMetrics"
 	}

@@ -56,7 +56,7 @@ func (e *Egress) PlanReplay(ctx context.Context, name string, since time.Time) (
 	state := e.options.State
 	from := state.Retained().From
 	if _, running := dest.ReplayCursor(); running {
-		return nil, fmt.Errorf("replay for %q: %w: another replay runs", name, fsm.ErrInUse)
+		return nil, fmt.Errorf("replay for %q: %w: another replay is running", name, fsm.ErrInUse)
 	} else if len(dest.Overtaken()) > 0 {
 		return nil, fmt.Errorf("replay for %q: %w: an overtaken backlog is being delivered", name, fsm.ErrInUse)
 	} else if from == 0 {

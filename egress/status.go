@@ -194,7 +194,7 @@ func (d *delivery) describeContradiction() string {
 	if r.Tenant != "" {
 		sample += fmt.Sprintf(" of tenant %q", r.Tenant)
 	}
-	return fmt.Sprintf("the window should be %s, but the storage refuses %s that is %s old: %s",
+	return fmt.Sprintf("the configured window is %s, but the storage refuses %s that is %s old: %s",
 		model.Duration(d.target.OutOfOrderWindow), sample, model.Duration(r.Age.Round(time.Second)), r.Answer)
 }
 

@@ -186,7 +186,7 @@ func TestClaimedWindowIsChecked(t *testing.T) {
 			r.runFor(before)
 			r.outage(50 * time.Minute)
 			r.runFor(3 * time.Minute)
-			r.expectRefusal(t, "the window should be 1w, but the storage refuses a sample that is")
+			r.expectRefusal(t, "the configured window is 1w, but the storage refuses a sample that is")
 			expect.Equal(t, "jumps", r.jumps(), 0)
 			if n := r.refusals.Load(); n > 3 {
 				t.Errorf("%d refusals", n)

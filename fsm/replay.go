@@ -138,7 +138,7 @@ func (o *ReplayOp) applyTo(s *state, index uint64) error {
 func (o *ReplayOp) checkStart(d *Destination, retainedFrom uint64) error {
 	switch _, running := d.ReplayCursor(); {
 	case running:
-		return fmt.Errorf("%w: another replay runs", ErrInUse)
+		return fmt.Errorf("%w: another replay is running", ErrInUse)
 	case o.From >= o.To || o.To > d.Cursor:
 		return fmt.Errorf("%w: the destination is at %d", ErrCursor, d.Cursor)
 	case o.From+1 < retainedFrom:
@@ -149,7 +149,7 @@ func (o *ReplayOp) checkStart(d *Destination, retainedFrom uint64) error {
 	for _, key := range slices.Sorted(maps.Keys(d.Tenants)) {
 		except, named := o.Except[key]
 		if cursor := d.Tenants[key].Cursor; cursor < o.To && (!named || except > cursor) {
-			return fmt.Errorf("%w: lane %q has still to deliver the batches above %d", ErrCursor, key, cursor)
+			return fmt.Errorf("%w: lane %q has yet to deliver the batches above %d", ErrCursor, key, cursor)
 		}
 	}
 	return nil

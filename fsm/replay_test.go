@@ -219,7 +219,7 @@ func TestReplayLeavesBatchesToTheirLane(t *testing.T) {
 		Deferred: map[string]fsm.Backlog{"t": {1, 10, 10}},
 	})
 	start := startReplay(4, 8, 3)
-	m.refuses(fsm.ErrCursor, `lane "t" has still to deliver`, start)
+	m.refuses(fsm.ErrCursor, `lane "t" has yet to deliver`, start)
 	start.Except = map[string]uint64{"t": 6}
 	m.must(start)
 	r := m.destination().Replay

@@ -111,7 +111,7 @@ func (o *SourceOp) applyTo(s *state, _ uint64) error {
 	case g.Pinned == o.Source:
 		return refuse(ErrInUse, "it is pinned, unpin it first")
 	case slices.ContainsFunc(named, func(name string) bool { return g.FindSource(name).Standby.Buffered != 0 }):
-		return refuse(ErrInUse, "requests of it are in the standby buffer")
+		return refuse(ErrInUse, "it still has requests in the standby buffer")
 	case o.Op == OpForgetGroup:
 		s.listProvisionalGaps(g, o.Time)
 		s.groups.forgetGroup(g)

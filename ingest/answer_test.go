@@ -337,7 +337,7 @@ func TestGoodSeriesAreStored(t *testing.T) {
 		}}), asV2, by("g", "a"))
 		want := "2 of 4 series rejected (3 samples): missing_name in 1, first: series 1: no label __name__; " +
 			"empty_name in 1, first: series 2: the label __name__ is empty; " +
-			"exemplars or metadata of 1 series rejected, first: series 3: an exemplar refers to symbol 7 of 5; the rest was taken\n"
+			"exemplars or metadata of 1 series rejected, first: series 3: an exemplar refers to symbol 7 of 5; the rest was accepted\n"
 		expect.Equal(t, "reason", w.Body.String(), want)
 		expect.Equal(t, "written", written(w), "2 0 0")
 		c.expectStored(map[string][]string{"g/a": {"m", "m"}})

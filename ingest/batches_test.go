@@ -238,7 +238,7 @@ func TestBadExemplars(t *testing.T) {
 		status int
 		reason string
 	}{
-		"reference beyond the symbols": {99, 400, "exemplars or metadata of 1 series rejected, first: series 1: an exemplar refers to symbol 99 of 10; the rest was taken\n"},
+		"reference beyond the symbols": {99, 400, "exemplars or metadata of 1 series rejected, first: series 1: an exemplar refers to symbol 99 of 10; the rest was accepted\n"},
 		"more than 128 characters":     {5, 204, ""},
 	} {
 		runCase(t, name, 1, func(c *cluster) {

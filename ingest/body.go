@@ -66,7 +66,7 @@ func readInto(buf *decode.Buffer, r *http.Request, o *Options) error {
 		case errors.Is(err, io.EOF):
 			return nil
 		case errors.Is(err, os.ErrDeadlineExceeded):
-			return route.Answer{Outcome: route.Unavailable, Reason: fmt.Sprintf("the body did not arrive within %v, or others needed its memory", o.BodyTimeout), HangUp: true}.AsError()
+			return route.Answer{Outcome: route.Unavailable, Reason: fmt.Sprintf("the body did not arrive within %v, or other requests needed its memory", o.BodyTimeout), HangUp: true}.AsError()
 		case err != nil: // after a 503 the sender keeps the request, and sends it again
 			return route.Answer{Outcome: route.Unavailable, Reason: "the body ended early: " + err.Error(), HangUp: true}.AsError()
 		}

@@ -161,11 +161,11 @@ func (b *forwardedBody) abandon() {
 func readLeaderAnswer(resp *http.Response) (a route.Answer, err error) {
 	reason, err := io.ReadAll(io.LimitReader(resp.Body, reasonBytesMax))
 	if err != nil {
-		return a, fmt.Errorf("the leader's answer ended early: %w", err)
+		return a, fmt.Errorf("the leader's response ended early: %w", err)
 	}
 	known := slices.IndexFunc(table[:], func(row tableRow) bool { return row.status == resp.StatusCode })
 	if known < 0 {
-		return a, errors.New("the leader answered " + resp.Status)
+		return a, errors.New("the leader responded with " + resp.Status)
 	}
 	a = route.Answer{Outcome: route.Outcome(known), Reason: strings.TrimSpace(string(reason))}
 	for i, name := range writtenHeaders {

@@ -47,7 +47,7 @@ const (
 func (rq *request) identify(r *http.Request, forwarded bool, tenants route.TenantState) (err error) {
 	o, from := rq.options, &rq.From
 	if r.Method != http.MethodPost {
-		return route.Refuse(route.BadMethod, "writes are POST requests")
+		return route.Refuse(route.BadMethod, "writes must be POST requests")
 	}
 	if rq.Protocol, err = parseProtocol(r.Header); err != nil {
 		return route.Refuse(route.Unsupported, err.Error())
@@ -98,7 +98,7 @@ func parseProtocol(header http.Header) (wire.Protocol, error) {
 	if codings := header["Content-Encoding"]; len(codings) != 1 || codings[0] != "snappy" { // only an unusual Content-Encoding is parsed, because that takes memory
 		list := strings.FieldsFunc(strings.Join(codings, ","), func(r rune) bool { return r == ',' || r == ' ' || r == '\t' })
 		if len(list) > 1 || len(list) == 1 && !strings.EqualFold(list[0], "snappy") {
-			return 0, errors.New("Content-Encoding must be snappy (block format), once")
+			return 0, errors.New("Content-Encoding must be snappy (block format), given only once")
 		}
 	}
 	types := header["Content-Type"]

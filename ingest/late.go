@@ -78,7 +78,7 @@ func (h *Handler) cutLate(r LateRequest) (late commit.Late, result LateResult, e
 		return late, result, nil
 	}
 	if newest := time.UnixMilli(counts.MaxTime); newest.After(h.now().Add(fsm.FutureMax)) {
-		reason := fmt.Sprintf("a late sample must lie in the past, got one of %s", newest.UTC().Format(time.RFC3339))
+		reason := fmt.Sprintf("a late sample must be in the past, got the timestamp %s", newest.UTC().Format(time.RFC3339))
 		return late, result, &decode.BodyError{Reason: reason}
 	}
 	late = commit.Late{

@@ -199,6 +199,6 @@ func TestImportWithTheNameOfAStandby(t *testing.T) {
 		c.importHour(60, "__name__", "job:up:sum")
 		c.scrape(5*time.Second, a, b)
 		expectLate(c, 0)
-		expect.Equal(c, "warnings", c.logged("wait for the upgrade"), 1)
+		expect.Equal(c, "warnings", c.logged("late batches need feature level 5"), 1)
 	})
 }

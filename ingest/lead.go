@@ -184,7 +184,7 @@ func (h *Handler) commitLastCounters(ctx context.Context, l *leadership) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCommitTimeout)
 	defer cancel()
 	if err := l.counters.Commit(ctx); err != nil && !errors.Is(err, context.DeadlineExceeded) {
-		h.log.Warn("this node stopped leading before it could write its last counts; some counters stay too low, but no sample is lost", "err", err)
+		h.log.Warn("this node lost the leadership before it could write its last counts; some counters stay too low, but no sample is lost", "err", err)
 	}
 }
 

@@ -30,15 +30,15 @@ func newMetrics(reg prometheus.Registerer, b *decode.Budget, fillBytes func() fl
 		}),
 		standbysDecoded: f.NewCounter(prometheus.CounterOpts{
 			Name: "highlander_ingest_standby_requests_decoded_total",
-			Help: "Standby requests that were decoded for their newest timestamp or their counts.",
+			Help: "Standby requests that were decoded to read their newest timestamp or count their samples.",
 		}),
 		exemplarsRejected: f.NewCounter(prometheus.CounterOpts{
 			Name: "highlander_ingest_exemplars_rejected_total",
-			Help: "Exemplars that were not taken: their labels have more than 128 characters or bad references, or their series was rejected.",
+			Help: "Exemplars that were rejected: their labels have more than 128 characters or bad references, or their series was rejected.",
 		}),
 		groups: f.NewGauge(prometheus.GaugeOpts{
 			Name: "highlander_ingest_groups",
-			Help: "Groups that the leader has heard of lately.",
+			Help: "Groups that the leader has seen recently.",
 		}),
 	}
 	m.fillBuilds = f.NewCounter(prometheus.CounterOpts{
@@ -55,16 +55,16 @@ func newMetrics(reg prometheus.Registerer, b *decode.Budget, fillBytes func() fl
 	})
 	f.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "highlander_fill_table_bytes",
-		Help: "Memory of the tables of series for fills; on a follower, of those that it keeps warm for large pairs.",
+		Help: "Memory used by the series tables for fills. A follower keeps them only for large pairs.",
 	}, fillBytes)
 	m.cutoffs = f.NewHistogram(prometheus.HistogramOpts{
 		Name:    "highlander_ingest_cutoffs_build_duration_seconds",
-		Help:    "Time to build the cutoffs of a switchover from the log.",
+		Help:    "Time to find the newest sample of each series in the log at a switchover.",
 		Buckets: []float64{.001, .01, .1, .5, 1, 2.5, 5, 10, 30},
 	})
 	m.switchovers = f.NewHistogram(prometheus.HistogramOpts{
 		Name:    "highlander_ingest_switchover_duration_seconds",
-		Help:    "Time from a switchover until live requests of the new source go on.",
+		Help:    "Time from a switchover until the new current source's live requests can be written.",
 		Buckets: []float64{.001, .01, .1, .5, 1, 2.5, 5, 10, 30, 60},
 	})
 	f.NewGaugeFunc(prometheus.GaugeOpts{

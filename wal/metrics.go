@@ -29,7 +29,7 @@ func newMetrics() *metrics {
 			Name: "highlander_wal_appended_bytes_total", Help: "Bytes made durable, frame headers included.",
 		}),
 		recycled: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "highlander_wal_segments_recycled_total", Help: "Files of deleted segments that were kept for new segments.",
+			Name: "highlander_wal_segments_recycled_total", Help: "Files of deleted segments that were kept for reuse.",
 		}),
 		cached: reads.WithLabelValues("cache"),
 		disk:   reads.WithLabelValues("disk"),
@@ -51,11 +51,11 @@ func (m *metrics) register(reg prometheus.Registerer, info func() Info) {
 			func(i Info) float64 { return float64(i.DiskBytes) }),
 		gauge("highlander_wal_segments", "Segments of the log, without spares.",
 			func(i Info) float64 { return float64(i.Segments) }),
-		gauge("highlander_wal_spare_segments", "Preallocated segments waiting to be used; 0 for long means the disk is full.",
+		gauge("highlander_wal_spare_segments", "Preallocated segments waiting to be used; if it stays 0, the disk is full.",
 			func(i Info) float64 { return float64(i.Spares) }),
 		gauge("highlander_wal_first_index", "Lowest index of the log, 0 if it is empty.",
 			func(i Info) float64 { return float64(i.FirstIndex) }),
-		gauge("highlander_wal_last_index", "Greatest index of the log, 0 if it is empty.",
+		gauge("highlander_wal_last_index", "Highest index of the log, 0 if it is empty.",
 			func(i Info) float64 { return float64(i.LastIndex) }),
 	)
 }

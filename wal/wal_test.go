@@ -199,7 +199,7 @@ func TestMetricsDescribeTheLog(t *testing.T) {
 		t.Errorf("promlint: %v %v", problems, err)
 	}
 	const want = `
-# HELP highlander_wal_last_index Greatest index of the log, 0 if it is empty.
+# HELP highlander_wal_last_index Highest index of the log, 0 if it is empty.
 # TYPE highlander_wal_last_index gauge
 highlander_wal_last_index 9
 `

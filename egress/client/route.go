@@ -101,9 +101,9 @@ func (c *Client) checkRedirect(status int, from, to *url.URL, followed int) erro
 	case !c.options.HTTP.FollowRedirects:
 		return errors.New("follow_redirects is false")
 	case to.Scheme != "https" && to.Scheme != from.Scheme:
-		return fmt.Errorf("it does not keep to %s", from.Scheme)
+		return fmt.Errorf("it changes the scheme from %s", from.Scheme)
 	case followed == redirectsMax:
-		return fmt.Errorf("%d redirects came before it", followed)
+		return fmt.Errorf("the limit of %d redirects is reached", followed)
 	}
 	return nil
 }

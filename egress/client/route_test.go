@@ -84,8 +84,8 @@ func TestRedirectsThatLeadNowhereAreExplained(t *testing.T) {
 	defer server.Close()
 	options := config.HTTPClientConfig{FollowRedirects: true, TLSConfig: config.TLSConfig{InsecureSkipVerify: true}}
 	for path, want := range map[string]string{
-		"/loop":    "5 redirects came before it",
-		"/plain":   "it does not keep to https",
+		"/loop":    "the limit of 5 redirects is reached",
+		"/plain":   "it changes the scheme from https",
 		"/private": "after a redirect to " + server.URL + "/login",
 	} {
 		a := open(t, client.Options{URL: server.URL + path, HTTP: options}).Send(t.Context(), request())

@@ -16,7 +16,7 @@ const watchInterval = 250 * time.Millisecond
 // The causes with which a watch ends an attempt.
 var (
 	errTimeout = errors.New("the timeout has passed")
-	errStalled = errors.New("the connection was given up")
+	errStalled = errors.New("the connection was abandoned")
 )
 
 // watch monitors one attempt, and cancels it when it times out or its connection makes no progress.

@@ -154,7 +154,7 @@ func (s *scanner) checkLabels(series *Series, c *labelCheck) {
 		sortLabels(s.labels)
 		for i := 1; i < len(s.labels); i++ {
 			if name := s.labels[i].Name; name == s.labels[i-1].Name {
-				s.rejectSeries(series, ReasonDuplicateLabel, "label \"%s\" is there twice%s", shortenForError(name), s.metricForError(c))
+				s.rejectSeries(series, ReasonDuplicateLabel, "label \"%s\" occurs twice%s", shortenForError(name), s.metricForError(c))
 				break
 			}
 		}

@@ -83,11 +83,11 @@ func (s *scanner) checkSeriesSize(series *Series, c *labelCheck) {
 		if always := size - samples; always+largest > s.rawMax {
 			s.rejectSeries(series, ReasonSampleTooLong, "one sample with labels takes %d bytes, an entry has room for %d", always+largest, s.rawMax)
 		} else if always > s.rawMax/2 {
-			s.rejectSeries(series, ReasonLabelsTooLong, "labels, exemplars and metadata take %d bytes of each entry that the series is cut into, at most %d are taken", always, s.rawMax/2)
+			s.rejectSeries(series, ReasonLabelsTooLong, "labels, exemplars and metadata take %d bytes in each log entry that the series is split into, the limit is %d", always, s.rawMax/2)
 		}
 	}
 	if most := WrittenOutMax + WrittenOutFactor*uint64(len(r.raw)); r.Counts.Texts+series.Counts.Texts > most {
-		s.rejectSeries(series, ReasonSeriesTooLong, "up to it, the texts of this request take more than %d bytes when each is written where it is referred to; send smaller requests", most)
+		s.rejectSeries(series, ReasonSeriesTooLong, "up to this series, the request's strings take more than %d bytes once its symbol references are expanded; send smaller requests", most)
 	}
 }
 

@@ -107,7 +107,7 @@ func (s *scanner) addSymbol(f *fields) error {
 	r := s.r
 	switch {
 	case len(r.Series) > 0:
-		return &DamageError{Offset: f.head, Expected: expectedSymbolsFirst, Got: "a symbol behind a series"}
+		return &DamageError{Offset: f.head, Expected: expectedSymbolsFirst, Got: "a symbol after a series"}
 	case len(r.symbols) == 0 && f.start < f.end:
 		return &DamageError{Offset: f.start, Expected: expectedEmptySymbol, Got: "\"" + shortenForError(stringView(f.b[f.start:f.end])) + "\""}
 	}
@@ -246,7 +246,7 @@ func (s *scanner) checkSeriesV2(series *Series, c *labelCheck, m *metadataV2) (r
 		s.checkMetadataRef(series, c, m.unit)
 	}
 	if series.Counts.Floats > 0 && series.Counts.Histograms > 0 {
-		s.rejectSeries(series, ReasonBadHistogram, "it has samples and histograms, %s allows either", V2)
+		s.rejectSeries(series, ReasonBadHistogram, "it has both samples and histograms, which %s does not allow", V2)
 	}
 	return s.readLabelRefs(series, c)
 }
@@ -319,7 +319,7 @@ func (s *scanner) rejectSeries(series *Series, reason, format string, args ...an
 func (s *scanner) rejectPartOfSeries(series *Series, format string, args ...any) {
 	series.partial = true
 	if series.Detail == "" {
-		series.Detail = s.describeRejection("one of many series of which a part is rejected", format, args...)
+		series.Detail = s.describeRejection("one of many series that are partly rejected", format, args...)
 	}
 }
 

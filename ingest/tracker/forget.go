@@ -29,7 +29,7 @@ func (t *Tracker) makeRoomForSource(id fsm.GroupID, name string) error {
 		if t.forgetLongestSilent(slices.Values([]*group{g}), 1, &g.searched) {
 			return nil
 		}
-		return fmt.Errorf("the group has %d sources already; a silent one makes room, try again", len(g.sources))
+		return fmt.Errorf("the group already has %d sources; try again when one of them is silent", len(g.sources))
 	}
 	own, groups, searched := cmp.Or(t.tenants[id.Tenant], &tenant{}), maps.Values(t.groups), &t.searched
 	switch {
@@ -41,7 +41,7 @@ func (t *Tracker) makeRoomForSource(id fsm.GroupID, name string) error {
 	if t.forgetLongestSilent(groups, max(1, o.MaxTenantSources/forgetShare), searched) {
 		return nil
 	}
-	return fmt.Errorf("tenant %q has %d sources already, and all tenants have %d; silent ones make room, try again", id.Tenant, own.sources, t.sources)
+	return fmt.Errorf("tenant %q already has %d sources, and all tenants have %d; try again when some are silent", id.Tenant, own.sources, t.sources)
 }
 
 // groupsOfTenant returns the groups of a tenant.

@@ -100,7 +100,7 @@ func (r *Reader) Next(limit uint64) (*Batch, error) {
 		return nil, fmt.Errorf("read the log after %d: %w", r.at, err)
 	}
 	if index != r.at+1 {
-		return nil, fmt.Errorf("the log goes on at %d, want %d", index, r.at+1)
+		return nil, fmt.Errorf("the log continues at %d, want %d", index, r.at+1)
 	}
 	r.at, r.last = index, Batch{Index: index}
 	kind := fsm.Kind(0)

@@ -22,7 +22,7 @@ const (
 // Reasons for which there is no jump.
 const (
 	NotConfirmed      = "the storage has not confirmed its window yet"
-	noHistogram       = "the backlog has native histograms, and none was delivered yet by which their window could be checked"
+	noHistogram       = "the backlog has native histograms, and the window for them cannot be checked until one has been delivered"
 	refusesHistograms = "the backlog has native histograms, and the storage refuses late ones"
 )
 

@@ -56,7 +56,7 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 	switch {
 	case a.Outcome == client.WrongProtocol:
 		if wasKnown := s.Filter.IsOnlyV1.Swap(true); !wasKnown {
-			s.Logger.Warn("destination does not speak remote write 2.0, sending 1.0", "err", a.String())
+			s.Logger.Warn("destination does not support remote write 2.0, sending 1.0", "err", a.String())
 		}
 		return a, ErrOnlyV1
 	case !verdict.IsFailure(a) && samples > 0:

@@ -207,7 +207,7 @@ func (s *Sender) isolate(r *payload.Request, a client.Answer, wholeTenant bool) 
 	for _, p := range r.Pieces {
 		id := p.Account.Group
 		if isNew := s.Lanes.Separate(id, wholeTenant); isNew {
-			s.Logger.Warn("destination does not take the samples of a tenant or group; they wait, and the others are delivered",
+			s.Logger.Warn("destination does not accept the samples of a tenant or group; they wait, and the others are delivered",
 				"tenant", id.Tenant, "group", id.Name, "err", a.String())
 			s.Queue.EndPauseOf(id.Tenant) // its waiting requests end without being sent
 		}

@@ -379,7 +379,7 @@ func (s *Sender) settle(p *part, v verdict.Verdict, a client.Answer) {
 		}
 		isFirst := s.Refused.Remember(c, v.Class, a, int(p.effort.splits.Load()))
 		if isFirst && !a.Reason.AboutTime() && s.Finder.Lane.Purpose != backlog.Late {
-			s.Logger.Warn("destination refuses series; they are sent apart from the others, and become dead letters",
+			s.Logger.Warn("destination refuses series; they are sent separately from the others, and become dead letters",
 				"job", c.Series[0].Job, "err", a.String())
 		}
 		if v.Reason == "" {

@@ -78,7 +78,7 @@ func (r Rejections) Text(total int) string {
 	}
 	text += parts
 	if series < total {
-		text += "; the rest was taken"
+		text += "; the rest was accepted"
 	}
 	return strings.ToValidUTF8(text, "\uFFFD")
 }

@@ -54,7 +54,7 @@ func isAhead(ms int64, present time.Time) bool {
 
 func (e *Elector) setBack(ctx context.Context, op *fsm.ClockOp, logger *slog.Logger) {
 	if err := commit.Command(ctx, e.deps.Log, op); err == nil {
-		logger.Info("timestamps that a wrong clock has left in the state are set back", "to", time.UnixMilli(op.Time).UTC())
+		logger.Info("reset future timestamps that a wrong clock had left in the cluster's state", "to", time.UnixMilli(op.Time).UTC())
 	}
 }
 

@@ -111,7 +111,7 @@ func (r *round) takeGap(ctx context.Context, g *fsm.GapRecord, waiting []*reques
 	defer closer.Release()
 	within, err := r.judgeGap(ctx, g, closer)
 	if errors.Is(err, late.ErrNoMemory) {
-		r.logger().Warn("a standby's samples of a gap are not stored; `highlander refill` can close it", "gap", g.ID, "err", err)
+		r.logger().Warn("a standby's samples for a gap are not stored; `highlander refill` can close the gap", "gap", g.ID, "err", err)
 		giveUp(waiting, g)
 		return nil
 	}
@@ -202,7 +202,7 @@ func (r *round) writeGap(
 		}
 	}
 	if stored > 0 {
-		r.logger().Info("a standby's samples of a gap are stored as late batches", "gap", g.ID, "samples", stored)
+		r.logger().Info("a standby's samples for a gap are stored as late batches", "gap", g.ID, "samples", stored)
 	}
 	return isDone, nil
 }

@@ -25,5 +25,5 @@ func (r *round) storeUnrelated(ctx context.Context) error {
 		r.deps.Tables.Inspect(ctx, r.source.Group, func(t *fill.Table) { before, isSettled = t.LateBefore(body, r.source.Name) })
 		return before, isSettled
 	}
-	return r.storeUnlogged(ctx, left, filter, "samples behind newer ones of their series")
+	return r.storeUnlogged(ctx, left, filter, "samples that arrived after newer ones of their series")
 }

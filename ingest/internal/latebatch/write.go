@@ -88,7 +88,7 @@ func (r *round) storeUnlogged(ctx context.Context, requests []*request, filter u
 	case isPossible:
 		r.logger().Info("samples of a standby are stored as late batches", "what", what, "requests", len(found.Items))
 	default:
-		r.logger().Warn("samples of a standby are not stored: late batches wait for the upgrade to feature level 5; send them again then",
+		r.logger().Warn("samples of a standby are not stored: late batches need feature level 5; send them again after the upgrade",
 			"what", what, "requests", len(found.Items))
 	}
 	return nil
