@@ -11,7 +11,7 @@ import (
 
 // Why Apply did not carry out a command. The error text around one of these errors says what would have been right.
 var (
-	ErrEpoch      = errors.New("the group's epoch has changed")        // another switchover came before this Switchover or SwitchoverEnd
+	ErrEpoch      = errors.New("the group's epoch has changed")      // another switchover came before this Switchover or SwitchoverEnd
 	ErrOverruled  = errors.New("an operator's command forbids it")   // for example, a Switchover contradicts the source that an operator has pinned
 	ErrCursor     = errors.New("the destination's cursor has moved") // a CursorMove or DeadLetter expects the cursor at another index
 	ErrUnbalanced = errors.New("the counters would not add up")      // the counts in a CursorMove or Counters command do not add up
