@@ -80,7 +80,7 @@ func (b *bootstrap) startOrJoin(ctx context.Context, own Identity) (reason strin
 		return "", b.startCluster(uuid.NewString(), true, []transport.Peer{b.node.port.Self()})
 	}
 	answers := askForReports(ctx, b.node.port.Dialer, addresses)
-	b.node.noteContacts(answers)
+	b.node.recordContacts(answers)
 	if reason, found, err := b.joinExisting(ctx, own, answers); found || err != nil {
 		return reason, err
 	}

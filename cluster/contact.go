@@ -19,8 +19,8 @@ type Contact struct {
 	Failure string
 }
 
-// nameFailure returns the Contact.Failure for the error of a request to an address.
-func nameFailure(dialer *transport.Dialer, address string, err error) string {
+// describeFailure returns the Contact.Failure for the error of a request to an address.
+func describeFailure(dialer *transport.Dialer, address string, err error) string {
 	if handshake, is := errors.AsType[*transport.HandshakeError](err); is {
 		return strings.Join(strings.Fields(handshake.Error()), " ")
 	}
@@ -33,12 +33,12 @@ func nameFailure(dialer *transport.Dialer, address string, err error) string {
 	return ""
 }
 
-// noteContacts records how the nodes outside the cluster responded.
-func (n *Node) noteContacts(answers []answer) {
+// recordContacts records how the nodes outside the cluster responded.
+func (n *Node) recordContacts(answers []answer) {
 	var list []Contact
 	for _, a := range answers {
 		if !slices.ContainsFunc(list, func(c Contact) bool { return c.Address == a.address }) {
-			list = append(list, Contact{a.address, a.err == nil, nameFailure(n.port.Dialer, a.address, a.err)})
+			list = append(list, Contact{a.address, a.err == nil, describeFailure(n.port.Dialer, a.address, a.err)})
 		}
 	}
 	n.contacts.Store(&list)

@@ -166,7 +166,7 @@ func (p *poller) askNodes(ctx context.Context, i *instance, seen *observation) (
 			p.node.noteOldPeer(err)
 			var refused *transport.RefusedError
 			if !errors.As(err, &refused) {
-				seen.statuses[node.UUID] = NodeStatus{Failure: nameFailure(p.node.port.Dialer, node.Address, err)}
+				seen.statuses[node.UUID] = NodeStatus{Failure: describeFailure(p.node.port.Dialer, node.Address, err)}
 				return
 			}
 			if refused.UUID != node.UUID && refused.Address != node.Address {

@@ -11,7 +11,7 @@ func (l *Leadership) watchForSplit() {
 	for sleep(l.ctx, 5*n.opts.seams.pollInterval) {
 		var names []string
 		answers := askForReports(l.ctx, n.port.Dialer, addressesOfMissing(n.opts.ReloadedJoin(), n.Nodes()))
-		n.noteContacts(answers)
+		n.recordContacts(answers)
 		for _, a := range answers {
 			if a.err == nil && a.report.Leader != "" && a.report.Cluster != l.instance.own.Cluster {
 				names = append(names, a.report.Name)

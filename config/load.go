@@ -60,7 +60,7 @@ func LoadStoragePath(path string, getenv func(name string) string) (string, erro
 func parse(data []byte, file string, getenv func(string) string) (Config, []Warning, error) {
 	d := &decoder{file: file, getenv: getenv, origins: origins{}}
 	c, warnings, err := d.decodeFile(data)
-	spaces := d.findFalseSpaces(data)
+	spaces := d.findUnicodeSpaces(data)
 	if err != nil && len(spaces) > 0 {
 		return Config{}, nil, errors.Join(joinErrors(spaces), err)
 	}

@@ -154,9 +154,9 @@ func respellChoice(value *string, choices ...string) {
 	}
 }
 
-// falseSpaces look like a space or are invisible, but YAML treats them as letters. They come from text that was pasted
-// from web pages.
-var falseSpaces = map[rune]string{
+// unicodeSpaces look like a space or are invisible, but YAML treats them as letters. They come from text that was
+// pasted from web pages.
+var unicodeSpaces = map[rune]string{
 	'\u00a0': "a no-break space (U+00A0)",
 	'\u2007': "a figure space (U+2007)",
 	'\u202f': "a narrow no-break space (U+202F)",
@@ -164,12 +164,12 @@ var falseSpaces = map[rune]string{
 	'\u3000': "an ideographic space (U+3000)",
 }
 
-// findFalseSpaces returns an error for each line of a file with one of falseSpaces outside a comment.
-func (d *decoder) findFalseSpaces(data []byte) (found []*Error) {
+// findUnicodeSpaces returns an error for each line of a file with one of unicodeSpaces outside a comment.
+func (d *decoder) findUnicodeSpaces(data []byte) (found []*Error) {
 	for i, line := range strings.Split(string(data), "\n") {
 		line, _, _ = strings.Cut(" "+line, " #")
 		for _, r := range line {
-			if name := falseSpaces[r]; name != "" {
+			if name := unicodeSpaces[r]; name != "" {
 				text := "the line has " + name + ", as in text that was pasted from a web page: expected ordinary spaces"
 				found = append(found, &Error{Origin: d.placeOf(i + 1), Text: text, line: i + 1})
 				break

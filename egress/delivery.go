@@ -221,7 +221,7 @@ func (d *delivery) runSession(ctx, sendCtx context.Context, at uint64) error {
 			Pace: m.pace, Repeats: m.repeats, IsSparing: m.refused.HasChurn,
 			Committer: committer, Offer: sender.Offer, Tasks: running, Now: d.raft.Now,
 			OutOfOrderWindow: d.target.OutOfOrderWindow, Deadline: deadline, HurryUntil: hurryUntil,
-			MayOvertake: d.mayOvertake, LeadFor: d.leadFor, AwaitOvertaken: d.awaitOvertaken, AwaitEarlier: d.awaitEarlier,
+			MayOvertake: d.mayOvertake, LeadFor: d.maxStretchSpan, AwaitOvertaken: d.awaitOvertaken, AwaitEarlier: d.awaitEarlier,
 		}, at)
 	})
 	running.Go(func() error { return sender.RetryDeadLetters(ctx) })

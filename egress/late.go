@@ -13,7 +13,7 @@ import (
 func (d *delivery) awaitEarlier(ctx context.Context, late *payload.Account) error {
 	for {
 		dest, _ := d.raft.State.Destination(d.lane.Destination)
-		if !owesEarlier(&dest, late) {
+		if !hasEarlierUndelivered(&dest, late) {
 			return nil
 		}
 		if err := flow.Sleep(ctx, checkInterval); err != nil {
@@ -22,7 +22,7 @@ func (d *delivery) awaitEarlier(ctx context.Context, late *payload.Account) erro
 	}
 }
 
-func owesEarlier(dest *fsm.Destination, late *payload.Account) bool {
+func hasEarlierUndelivered(dest *fsm.Destination, late *payload.Account) bool {
 	if parts := dest.Overtaken(); len(parts) > 0 && parts[0].Cursor < late.Index {
 		return true
 	}

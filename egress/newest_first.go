@@ -117,9 +117,9 @@ func (d *delivery) startWindowTest(ctx context.Context, sender *send.Sender, nee
 	return need, whyNot, nil
 }
 
-// leadFor returns the most sample time that a stretch may span, or zero for no limit. It keeps stretches short when a
-// window test needs that; see probe.Claim.LeadFor.
-func (d *delivery) leadFor(first *backlog.Batch) time.Duration {
+// maxStretchSpan returns the most sample time that a stretch may span, or zero for no limit. It keeps stretches short
+// when a window test needs that; see probe.Claim.LeadFor.
+func (d *delivery) maxStretchSpan(first *backlog.Batch) time.Duration {
 	if !d.lane.IsCommon() || !d.target.NewestFirst || !d.canConfirm() {
 		return 0
 	}

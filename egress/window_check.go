@@ -32,7 +32,7 @@ func (e *Egress) CheckLate(ctx context.Context, name, tenant string, at time.Tim
 	if d.memory.repeats.IsVictoriaMetrics() {
 		return LateCheck{ConfirmsAnyAge: true}, nil
 	}
-	if err := e.checkProbeInTurn(ctx, name, at); err != nil {
+	if err := e.checkProbeIsSafe(ctx, name, at); err != nil {
 		return LateCheck{}, err
 	}
 	check := ageCheck{d.target.client, d.target.Protocol, tenant}
@@ -93,9 +93,9 @@ func (c ageCheck) offer(ctx context.Context, at time.Time) (refusal string, err 
 	return "", fmt.Errorf("a test sample was not accepted: %s", a)
 }
 
-// checkProbeInTurn returns an error if the destination is paused, or if its backlog has samples older than at. A test
+// checkProbeIsSafe returns an error if the destination is paused, or if its backlog has samples older than at. A test
 // sample with that timestamp could make the storage refuse them as too old.
-func (e *Egress) checkProbeInTurn(ctx context.Context, name string, at time.Time) error {
+func (e *Egress) checkProbeIsSafe(ctx context.Context, name string, at time.Time) error {
 	dest, err := e.findDestination(name)
 	if err != nil {
 		return err

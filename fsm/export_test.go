@@ -40,5 +40,5 @@ const GapsMax = gapsMax
 
 // TakeLate does what a late batch does to the gaps.
 func (f *FSM) TakeLate(id GroupID, source string, samples uint64, p Period) bool {
-	return f.state.takeLate(id, source, samples, p)
+	return f.state.recordLateSamples(id, source, samples, p)
 }

@@ -120,9 +120,9 @@ func (g *GapRecord) merge(o *GapRecord) {
 	g.absorb(o, 0)
 }
 
-// takeLate records that a late batch of a source has samples of the gap that a period lies in. It
+// recordLateSamples records that a late batch of a source has samples of the gap that a period lies in. It
 // returns false, and changes nothing, if no gap of the group takes that period from that source.
-func (s *state) takeLate(id GroupID, source string, samples uint64, p Period) bool {
+func (s *state) recordLateSamples(id GroupID, source string, samples uint64, p Period) bool {
 	for i := range slices.Backward(s.gaps.list) {
 		g := &s.gaps.list[i]
 		within, takes := g.TakesLate(source)

@@ -106,13 +106,13 @@ func (s *state) closeGaps(stored *GapRecord, now int64) {
 	}
 	for _, d := range s.sortedDestinations() {
 		if d.Name != stored.Destination {
-			s.passOnGaps(passedOn, d, now)
+			s.listGapsForDestination(passedOn, d, now)
 		}
 	}
 }
 
-// passOnGaps lists gaps for a destination, without the time before it was added.
-func (s *state) passOnGaps(gaps []GapRecord, d *Destination, now int64) {
+// listGapsForDestination lists gaps for a destination, without the time before it was added.
+func (s *state) listGapsForDestination(gaps []GapRecord, d *Destination, now int64) {
 	isAddedKnown := d.Added != 0 && d.Added <= now // otherwise a clock was wrong
 	for _, g := range gaps {
 		if isAddedKnown && g.To <= d.Added {

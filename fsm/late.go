@@ -78,7 +78,7 @@ func (l *LateBatch) enterGap(s *state) error {
 	if s.refills.holders[l.Group] != "" {
 		return fmt.Errorf("late batch of source %q: its gap is %w by a refill", l.Source, ErrInUse)
 	}
-	if isTaken := s.takeLate(l.Group, l.Source, l.Counts.Samples(), *l.Closes); !isTaken {
+	if isTaken := s.recordLateSamples(l.Group, l.Source, l.Counts.Samples(), *l.Closes); !isTaken {
 		return fmt.Errorf("late batch of source %q: %w gap from %d to %d", l.Source, ErrUnknown, l.Closes.From, l.Closes.To)
 	}
 	return nil

@@ -90,7 +90,7 @@ func (s *state) encodeOrDecode(c *codec) {
 		codeMapByName(c, &s.histories, (*DeliveryHistory).encodeOrDecode)
 	}
 	if c.level4() {
-		codeMapByName(c, &s.tenantHeaders, codeNames)
+		codeMapByName(c, &s.tenantHeaders, encodeOrDecodeNames)
 	}
 	if c.level5() {
 		s.gaps.encodeOrDecode(c)

@@ -62,7 +62,7 @@ func (s *state) tenantsWithGroups() map[string]bool {
 	return tenants
 }
 
-func codeNames(names *[]string, c *codec) {
+func encodeOrDecodeNames(names *[]string, c *codec) {
 	codeList(c, names, func(name *string, c *codec) { c.names(name) })
 }
 

@@ -34,7 +34,7 @@ func (o *Options) whyHeaderIsIgnored(name string) string {
 	switch {
 	case o.namesTenant(name):
 		return ""
-	case name == headerTenant, name == "Thanos-Tenant", isHalfOfPair(name):
+	case name == headerTenant, name == "Thanos-Tenant", isAccountOrProject(name):
 		if o.IgnoreTenant {
 			return ""
 		}

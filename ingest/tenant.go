@@ -16,12 +16,14 @@ const (
 	headerProject = "Projectid"
 )
 
-func isHalfOfPair(header string) bool { return header == headerAccount || header == headerProject }
+func isAccountOrProject(header string) bool {
+	return header == headerAccount || header == headerProject
+}
 
 // namesTenant reports whether header is one of the tenant headers. Listing either AccountID or ProjectID enables both.
 func (o *Options) namesTenant(header string) bool {
-	if isHalfOfPair(header) {
-		return slices.ContainsFunc(o.TenantHeaders, isHalfOfPair)
+	if isAccountOrProject(header) {
+		return slices.ContainsFunc(o.TenantHeaders, isAccountOrProject)
 	}
 	return slices.Contains(o.TenantHeaders, header)
 }
@@ -58,17 +60,17 @@ func (rq *request) readTenant(r *http.Request, state route.TenantState) error {
 // readTenantHeader returns the tenant that the configured header listed names, if any, and the header in which the
 // destinations will get it.
 func readTenantHeader(r *http.Request, listed string, state route.TenantState) (tenant, header string, err error) {
-	if state != nil && isHalfOfPair(listed) {
-		return readPair(r, listed, state)
+	if state != nil && isAccountOrProject(listed) {
+		return readAccountAndProject(r, listed, state)
 	}
 	tenant, err = readParameterOrHeader(r, "", listed)
 	return tenant, listed, err
 }
 
-// readPair is readTenantHeader for AccountID or ProjectID. The tenant is normally named ACCOUNT:PROJECT. But if the
-// listed header's value alone gives the storage the same pair that the sender sent, that value is the name. So tenants
-// keep the names that they had before route.HeaderPair existed.
-func readPair(r *http.Request, listed string, state route.TenantState) (tenant, header string, err error) {
+// readAccountAndProject is readTenantHeader for AccountID or ProjectID. The tenant is normally named ACCOUNT:PROJECT.
+// But if the listed header's value alone gives the storage the same pair that the sender sent, that value is the name.
+// So tenants keep the names that they had before route.HeaderPair existed.
+func readAccountAndProject(r *http.Request, listed string, state route.TenantState) (tenant, header string, err error) {
 	account, accountErr := readParameterOrHeader(r, "", headerAccount)
 	project, projectErr := readParameterOrHeader(r, "", headerProject)
 	if err = cmp.Or(accountErr, projectErr); err != nil || account == "" && project == "" {

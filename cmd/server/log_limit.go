@@ -34,9 +34,9 @@ func (r *reloader) chooseLimit(next config.Storage) (wanted config.Storage, limi
 	return next, limit, nil
 }
 
-// followDisk raises a limit that is derived from the disk, after the volume was enlarged or other files were deleted.
-// It never lowers the limit, because storage.min_free_bytes protects a disk that is filling up.
-func (r *reloader) followDisk() {
+// raiseLimitIfDiskGrew raises a limit that is derived from the disk, after the volume was enlarged or other files were
+// deleted. It never lowers the limit, because storage.min_free_bytes protects a disk that is filling up.
+func (r *reloader) raiseLimitIfDiskGrew() {
 	if !r.mu.TryLock() { // the checks of the disk must not wait for a reload
 		return
 	}
@@ -48,11 +48,11 @@ func (r *reloader) followDisk() {
 		return
 	}
 	running.Storage.MaxBytes = limit
-	r.putIntoForce(&running)
+	r.applyConfig(&running)
 	r.logger.Info("the disk has more space, so the log's size limit was raised", "max_bytes", int64(limit))
 }
 
-func (r *reloader) putIntoForce(running *config.Config) {
+func (r *reloader) applyConfig(running *config.Config) {
 	r.config.Store(running)
 	r.storage.SetMaxBytes(int64(running.Storage.MaxBytes))
 	r.updateMargin()

@@ -107,7 +107,7 @@ func (r *reloader) reload() error {
 		r.logger.Warn("the configuration has a warning", "warning", warning.String())
 	}
 	r.wanted = wanted
-	r.putIntoForce(&running)
+	r.applyConfig(&running)
 	r.awaitDelivery()
 	r.logger.Info("configuration reloaded", "file", r.options.ConfigFile, "config_hash", running.Hash())
 	return nil

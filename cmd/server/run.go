@@ -76,7 +76,7 @@ func (s *Server) watchDisk(ctx context.Context) error {
 			wasReady = s.node.Ready() == nil
 			s.storage.ForgetGrowth()
 		}
-		s.reloader.followDisk()
+		s.reloader.raiseLimitIfDiskGrew()
 		if err := s.storage.Check(now); err != nil {
 			return err
 		}

@@ -89,7 +89,7 @@ func (t *attempt) exchange(way *route, target *url.URL) (a Answer, redirect *url
 	_ = resp.Body.Close()
 	state := t.watch.endExchange(err != nil)
 	a = classify(t.request, resp.StatusCode, resp.Header, t.seen.maskSecrets(text), time.Now())
-	if err != nil && (a.Outcome == Refused || a.Outcome == Delivered && (a.Status/100 != 2 || saysHTML(resp.Header))) {
+	if err != nil && (a.Outcome == Refused || a.Outcome == Delivered && (a.Status/100 != 2 || hasHTMLContentType(resp.Header))) {
 		return t.classifyError(err, state, target), nil // the missing text could have another meaning
 	}
 	a.HasLostPackets = state.conn != nil && state.conn.hasLostPackets()

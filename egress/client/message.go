@@ -11,14 +11,14 @@ import (
 // trimStart removes a leading byte order mark and white space.
 func trimStart(body string) string { return strings.TrimLeft(body, "\ufeff \t\r\n") }
 
-func saysHTML(h http.Header) bool {
+func hasHTMLContentType(h http.Header) bool {
 	return strings.HasPrefix(strings.ToLower(h.Get("Content-Type")), "text/html")
 }
 
 // isErrorPage reports whether the body of an error is an HTML page. It must begin with a tag, because the refusal of a
 // storage may quote a label that has HTML in it.
 func isErrorPage(h http.Header, body string) bool {
-	return strings.HasPrefix(trimStart(body), "<") && (saysHTML(h) || webPage.MatchString(body))
+	return strings.HasPrefix(trimStart(body), "<") && (hasHTMLContentType(h) || webPage.MatchString(body))
 }
 
 // headlines match the message of an HTML page or an XML document. The first non-empty match is used.

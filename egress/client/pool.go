@@ -46,9 +46,9 @@ type pool struct {
 	connectTook time.Duration // how long the last connection took to open
 }
 
-// isNear reports whether new connections are cheap. It uses the time to connect rather than the response time, because
-// a slow storage is just the one that gets more servers. The caller holds the lock.
-func (p *pool) isNear() bool { return !p.isMetered && time.Since(p.near) < farAgeMax }
+// isConnectingCheap reports whether new connections are cheap. It uses the time to connect rather than the response
+// time, because a slow storage is just the one that gets more servers. The caller holds the lock.
+func (p *pool) isConnectingCheap() bool { return !p.isMetered && time.Since(p.near) < farAgeMax }
 
 // isOld reports whether a line should be replaced now. The caller holds the lock.
 func (p *pool) isOld(l *line) bool {
@@ -57,7 +57,7 @@ func (p *pool) isOld(l *line) bool {
 		return false
 	case !l.conn.began.After(p.retired):
 		return true
-	case p.isNear():
+	case p.isConnectingCheap():
 		return age >= connAgeMax
 	default:
 		return !p.isMetered && age >= farAgeMax
@@ -72,7 +72,7 @@ func (p *pool) takeFree() (l *line, isOld bool) {
 	defer p.mu.Unlock()
 	for len(p.free) > 0 {
 		i := len(p.free) - 1
-		if p.isNear() {
+		if p.isConnectingCheap() {
 			i = 0
 		}
 		l = p.free[i]

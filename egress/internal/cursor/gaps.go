@@ -112,7 +112,7 @@ func (f *gapFinder) listRefusedLate(a *payload.Account) {
 		return
 	}
 	for _, g := range f.raft.State.GapsOf(a.Group) {
-		if g.Taken > 0 && g.Reaches(lost) && !liesBesideOpenGap(lost, &g) {
+		if g.Taken > 0 && g.Reaches(lost) && !isAdjacentToOpenGap(lost, &g) {
 			f.ended = append(f.ended, f.record(a.Group, extendToEdges(lost, &g), cause))
 		}
 	}
@@ -132,10 +132,10 @@ func extendToEdges(samples fsm.Period, g *fsm.GapRecord) fsm.Period {
 	return samples
 }
 
-// liesBesideOpenGap reports whether the samples lie within one scrape interval of the edge of a gap that is still
+// isAdjacentToOpenGap reports whether the samples lie within one scrape interval of the edge of a gap that is still
 // entirely open. The group's gap still covers them then. After both servers have restarted, the standby often has just
 // one such scrape.
-func liesBesideOpenGap(samples fsm.Period, g *fsm.GapRecord) bool {
+func isAdjacentToOpenGap(samples fsm.Period, g *fsm.GapRecord) bool {
 	isAtEdge := samples.To < g.From+g.Interval || samples.From > g.To-g.Interval
 	return isAtEdge && slices.Contains(g.Missing, g.Period)
 }

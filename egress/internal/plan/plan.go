@@ -463,15 +463,15 @@ func (p *planner) sharingOf(id fsm.GroupID, part *groupPart, next *stretch, plan
 		}
 		return sharesWithinRequest
 	case part.isDecoded, next.isFull, earlier != nil:
-	case p.isCheaperUnread(part):
+	case p.isCheaperUndecoded(part):
 		return sharesWithAll
 	}
 	return sharesItsSeries
 }
 
-// isCheaperUnread reports whether sending a group's batches one after another is cheaper than decoding and joining
+// isCheaperUndecoded reports whether sending a group's batches one after another is cheaper than decoding and joining
 // them.
-func (p *planner) isCheaperUnread(part *groupPart) bool {
+func (p *planner) isCheaperUndecoded(part *groupPart) bool {
 	if part.batches == 1 {
 		return true
 	}

@@ -115,12 +115,12 @@ func (r *Repeats) Check(tenant string, span time.Duration, oldest, newest int64)
 	if isClaimed && r.Claim.isWithin(oldest) {
 		return true, false
 	}
-	isShown := r.isShownSafe(t, span)
-	return isShown || isClaimed, r.needsScout(t, span, newest, isShown)
+	isKnownSafe := r.isKnownSafe(t, span)
+	return isKnownSafe || isClaimed, r.needsScout(t, span, newest, isKnownSafe)
 }
 
-// isShownSafe reports whether a request that spans a time can be repeated, without relying on a configured window.
-func (r *Repeats) isShownSafe(t *tenantRepeats, span time.Duration) bool {
+// isKnownSafe reports whether a request that spans a time can be repeated, without relying on a configured window.
+func (r *Repeats) isKnownSafe(t *tenantRepeats, span time.Duration) bool {
 	if r.IsConfigured {
 		return true
 	}
@@ -132,14 +132,14 @@ func (r *Repeats) isShownSafe(t *tenantRepeats, span time.Duration) bool {
 
 // needsScout reports whether one series should be sent ahead of its request, so that one of its samples can be
 // repeated.
-func (r *Repeats) needsScout(t *tenantRepeats, span time.Duration, newest int64, isShownSafe bool) bool {
+func (r *Repeats) needsScout(t *tenantRepeats, span time.Duration, newest int64, isKnownSafe bool) bool {
 	if !r.mayLearn(t) {
 		return false
 	}
 	if t.accepted >= span*9/5 { // enough for two requests in flight
 		return false
 	}
-	if !isShownSafe {
+	if !isKnownSafe {
 		return true
 	}
 	if time.Now().Before(t.scoutAgain) {
@@ -175,10 +175,10 @@ type Scout struct {
 	Span   time.Duration // of the request
 }
 
-// wantAfter schedules a repeat for when the scout's last sample is delivered. It discards the current reference if that
-// would test a much greater age than needed: if it is much older than the scout's span, or belongs to another group,
-// which may be far behind.
-func (t *tenantRepeats) wantAfter(scout *Scout, id fsm.GroupID) {
+// scheduleRepeatAfter schedules a repeat for when the scout's last sample is delivered. It discards the current
+// reference if that would test a much greater age than needed: if it is much older than the scout's span, or belongs to
+// another group, which may be far behind.
+func (t *tenantRepeats) scheduleRepeatAfter(scout *Scout, id fsm.GroupID) {
 	isOfGroup := t.sample != nil && t.sample.Group() == id
 	getsSuccessor := t.hasSuccessor || t.hash == scout.Hash
 	hasRightAge := t.at <= scout.Newest && !backlog.IsLater(scout.Newest, t.at, 3*scout.Span)
@@ -199,7 +199,7 @@ func (r *Repeats) RecordDelivered(request *payload.Request, scout *Scout, a clie
 	// Schedule the repeat only now. Earlier, a request that finishes while the scout is in flight would supply a sample
 	// that has no newer delivered sample yet.
 	if scout != nil {
-		t.wantAfter(scout, request.Group())
+		t.scheduleRepeatAfter(scout, request.Group())
 	}
 	if !r.mayLearn(t) || !t.isWanted {
 		return nil, 0

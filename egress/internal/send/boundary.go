@@ -29,7 +29,7 @@ type boundary struct {
 func (b boundary) find(ctx context.Context, witnesses int) (found verdict.Finding, upTo int64, err error) {
 	byOldest := slices.DeleteFunc(slices.Clone(b.piece.Series), func(s payload.Series) bool { return s.Samples == 0 })
 	slices.SortStableFunc(byOldest, func(x, y payload.Series) int { return cmp.Compare(x.Oldest, y.Oldest) })
-	refused, err := b.countRefusedBeginnings(ctx, byOldest)
+	refused, err := b.countRefusedAtOldest(ctx, byOldest)
 	if err != nil || refused == 0 {
 		return verdict.Mixed, 0, err
 	}
@@ -56,8 +56,8 @@ func (b boundary) find(ctx context.Context, witnesses int) (found verdict.Findin
 	return found, upTo, err
 }
 
-// countRefusedBeginnings returns for how many of the sorted series the oldest sample is refused, by a binary search.
-func (b boundary) countRefusedBeginnings(ctx context.Context, byOldest []payload.Series) (int, error) {
+// countRefusedAtOldest returns for how many of the sorted series the oldest sample is refused, by a binary search.
+func (b boundary) countRefusedAtOldest(ctx context.Context, byOldest []payload.Series) (int, error) {
 	refused, accepted := 0, len(byOldest) // those below the first are refused, those from the second on accepted
 	for next := accepted - 1; refused < accepted; next = (refused + accepted) / 2 {
 		at := byOldest[next].Oldest

@@ -161,7 +161,7 @@ func (s *Sender) offerOnce(ctx context.Context, p *part) (parts []*part, inOrder
 		d, err = s.makeRepeatable(ctx, p)
 	}
 	if isWhole() {
-		d, err = s.sendAndFollow(ctx, p)
+		d, err = s.sendAndApplyVerdicts(ctx, p)
 	}
 	p.state.HadRepeats = p.state.HadRepeats || d.InOrder
 	for _, r := range d.Parts {
@@ -195,9 +195,9 @@ func (s *Sender) divideByClass(p *part) (parts []*part) {
 	return parts
 }
 
-// sendAndFollow makes one attempt, and then carries out verdicts until one of them determines what to send next. It
-// returns those requests, or none if the part is finished.
-func (s *Sender) sendAndFollow(ctx context.Context, p *part) (next payload.Division, err error) {
+// sendAndApplyVerdicts makes one attempt, and then carries out verdicts until one of them determines what to send next.
+// It returns those requests, or none if the part is finished.
+func (s *Sender) sendAndApplyVerdicts(ctx context.Context, p *part) (next payload.Division, err error) {
 	r, f := p.request, verdict.Facts{HasLanes: s.Lanes != nil, HasGroupLanes: s.Raft.State.FeatureLevel() >= fsm.Level2}
 	a, err := s.attempt(ctx, p, &f.InRow)
 	if err != nil || len(r.Pieces) == 0 {

@@ -52,9 +52,9 @@ func NewBuilder(of Switchover) *Builder {
 	return &Builder{of: of, cutoffs: c, tableFrom: math.MaxUint64}
 }
 
-// believed returns the latest sample time that may set a cutoff. A cutoff far in the future would drop all samples of
-// the new source.
-func (b *Builder) believed(batchTime int64) int64 {
+// latestTrustedTime returns the latest sample time that may set a cutoff. A cutoff far in the future would drop all
+// samples of the new source.
+func (b *Builder) latestTrustedTime(batchTime int64) int64 {
 	return min(batchTime, b.of.Present) + fsm.FutureMax.Milliseconds()
 }
 
@@ -78,7 +78,7 @@ func (b *Builder) TakeTable(t *fill.Table, from uint64) {
 		series.raise(s.Hash, n)
 		highest = max(highest, s.Time)
 	}
-	if highest <= b.believed(b.of.Present) {
+	if highest <= b.latestTrustedTime(b.of.Present) {
 		b.cutoffs.series, b.cutoffs.highest = series, highest
 		b.tableFrom, b.tableAfter = from, t.UnknownUpTo()
 		for address, at := range t.LoggedScrapes() {
@@ -111,11 +111,11 @@ func (b *Builder) Wants(e *recent.Entry) bool {
 
 // Use notes the newest time of each series in a batch.
 func (b *Builder) Use(d *recent.Decoded) {
-	c, believed := b.cutoffs, b.believed(d.Time)
+	c, trustedUpTo := b.cutoffs, b.latestTrustedTime(d.Time)
 	isOfOtherSource := fsm.ServerOf(d.Source) != fsm.ServerOf(b.of.Former) && d.Flags&fsm.FlagFill == 0
 	for i := range d.Scan.Series {
 		s := &d.Scan.Series[i]
-		at := newestTimeUpTo(d.Scan, i, believed)
+		at := newestTimeUpTo(d.Scan, i, trustedUpTo)
 		if at == none || s.Reason != "" {
 			continue
 		}

@@ -95,7 +95,7 @@ type progress struct {
 // NoteRequest records how far the new source has got. ForRequest calls it too.
 func (c *Cutoffs) NoteRequest(r Request) {
 	p := &c.progress
-	hasOldUp := p.mayHaveBacklog && hasUpUpTo(r, c.others)
+	hasOldUp := p.mayHaveBacklog && hasUpAtOrBefore(r, c.others)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	isFirst := p.reached == none
@@ -106,7 +106,7 @@ func (c *Cutoffs) NoteRequest(r Request) {
 	}
 }
 
-func hasUpUpTo(r Request, at int64) bool {
+func hasUpAtOrBefore(r Request, at int64) bool {
 	for i := 0; r.Counts.MinTime <= at && i < len(r.Series); i++ {
 		if s := &r.Series[i]; s.IsUp() && s.Counts.Samples() > 0 && s.Counts.MinTime <= at {
 			return true

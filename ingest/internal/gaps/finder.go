@@ -199,7 +199,7 @@ func (f *Finder) updateGroup(g *group, passed time.Duration) {
 	now := f.deps.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.passTime(passed, isRejected, now)
+	g.advanceTimers(passed, isRejected, now)
 	if !exists && g.quiet > tickInterval { // it was forgotten; a new one is in the state with its first batch
 		f.mu.Lock()
 		delete(f.groups, g.id)

@@ -281,9 +281,9 @@ func (g *group) addCovered(t int64) {
 	}
 }
 
-// passTime advances the group's timers by passed, and detects silence. isRejected is true if the group's writes are
-// being rejected; such time does not count as silence.
-func (g *group) passTime(passed time.Duration, isRejected bool, now time.Time) {
+// advanceTimers advances the group's timers by passed, and detects silence. isRejected is true if the group's writes
+// are being rejected; such time does not count as silence.
+func (g *group) advanceTimers(passed time.Duration, isRejected bool, now time.Time) {
 	if isRejected {
 		if g.silentSince == 0 {
 			g.rejectedUntil = now.UnixMilli()

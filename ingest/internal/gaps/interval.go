@@ -104,7 +104,7 @@ func (r *intervalEstimator) learn(source string, scrapes []scrape, newest int64,
 		}
 		return newest-w.last > fsm.GapThreshold(w.interval)
 	})
-	if shortest := r.shortest(); shortest > 0 && !isAbout(shortest, r.interval) {
+	if shortest := r.shortest(); shortest > 0 && !isWithinTenPercent(shortest, r.interval) {
 		r.interval = shortest
 	}
 }
@@ -125,7 +125,7 @@ func (r *intervalEstimator) addSample(w *watched, at int64, now time.Time) {
 	if step <= 0 {
 		return
 	}
-	if !isAbout(step, w.step) {
+	if !isWithinTenPercent(step, w.step) {
 		w.steps = 0
 		w.since = now
 	}
@@ -142,5 +142,5 @@ func (r *intervalEstimator) addSample(w *watched, at int64, now time.Time) {
 	}
 }
 
-// isAbout reports whether two durations differ by at most a tenth.
-func isAbout(a, b int64) bool { return 10*(max(a, b)-min(a, b)) <= max(a, b) }
+// isWithinTenPercent reports whether two durations differ by at most a tenth.
+func isWithinTenPercent(a, b int64) bool { return 10*(max(a, b)-min(a, b)) <= max(a, b) }

@@ -14,7 +14,7 @@ func (c *Closer) Closed() []fsm.Period {
 	own := c.findOwnTargets()
 	for i := range c.series {
 		if s := &c.series[i]; c.canKeepGapOpen(s) && !own[s.target] {
-			c.recordLack(s, forever)
+			c.recordMissingPeriod(s, forever)
 		}
 	}
 	return holes.Closed(holes.Join(c.scraped.list, fsm.GapThreshold(c.gap.Interval)), c.lacking.list)
@@ -47,12 +47,12 @@ func (c *Closer) recordOutcome(s *series, r wire.Reading, why objection) {
 		}
 		return
 	}
-	c.recordLack(s, r.Time)
+	c.recordMissingPeriod(s, r.Time)
 	s.expectAfter(r)
 }
 
-// recordLack records that s has no samples from s.expectedSince to until, if that is long enough to be a gap.
-func (c *Closer) recordLack(s *series, until int64) {
+// recordMissingPeriod records that s has no samples from s.expectedSince to until, if that is long enough to be a gap.
+func (c *Closer) recordMissingPeriod(s *series, until int64) {
 	lack := fsm.Period{From: max(s.expectedSince, c.gap.From), To: min(until, c.gap.To)}
 	interval := max(c.gap.Interval, int64(cmp.Or(s.loggedStep, s.step)))
 	if lack.To-lack.From > fsm.GapThreshold(interval) {

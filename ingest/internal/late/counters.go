@@ -43,9 +43,9 @@ func (s *series) surveyCounter(r wire.Reading, interval int64) {
 	}
 }
 
-// wouldFall reports whether storing r would make the counter decrease without a reset. rate() would treat that as a
+// wouldDecrease reports whether storing r would make the counter decrease without a reset. rate() would treat that as a
 // restart of the target, and show a spike as high as the whole counter.
-func (s *series) wouldFall(r wire.Reading) bool {
+func (s *series) wouldDecrease(r wire.Reading) bool {
 	return s.values.isBehindLog || s.fallsAtFirstEdge(r) || s.fallsAtLastEdge(r)
 }
 

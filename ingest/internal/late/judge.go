@@ -86,7 +86,7 @@ func (s *series) objectionTo(r wire.Reading, gap *fsm.GapRecord) objection {
 	if !s.hasRoomAt(r.Time, gap) {
 		return notInGap
 	}
-	if s.is(holes.Counter) && s.wouldFall(r) {
+	if s.is(holes.Counter) && s.wouldDecrease(r) {
 		return counterWouldFall
 	}
 	// A firewall may block the standby from a target that the current source reaches. The standby's `up` = 0 is then

@@ -70,7 +70,7 @@ func (r *round) closeGap(ctx context.Context) error {
 		if !r.hasSettled(g, waiting) {
 			return nil
 		}
-		return r.takeGap(ctx, g, waiting)
+		return r.storeGapSamples(ctx, g, waiting)
 	}
 	return nil
 }
@@ -84,20 +84,20 @@ func (r *round) hasSettled(g *fsm.GapRecord, waiting []*request) bool {
 	if r.ageOf(waiting[firstNew].item) >= gapWaitMax { // a long gap is written in parts, to free the buffer
 		return true
 	}
-	_, isPast := r.pastFor(g)
+	_, isPast := r.timeSincePassed(g)
 	return isPast && r.ageOf(waiting[len(waiting)-1].item) >= gapSettled
 }
 
 // awaitsShards reports whether to keep waiting for a shard that has not sent its part of the gap. The wait ends once
 // another shard has been past the gap for gapWaitMax, and no samples of the gap have arrived for the same time.
 func (r *round) awaitsShards(g *fsm.GapRecord, waiting []*request) bool {
-	pastFor, _ := r.pastFor(g)
-	return min(pastFor, r.ageOf(waiting[len(waiting)-1].item)) < gapWaitMax
+	waited, _ := r.timeSincePassed(g)
+	return min(waited, r.ageOf(waiting[len(waiting)-1].item)) < gapWaitMax
 }
 
-// pastFor returns how long ago the first buffered request arrived that is at least two intervals past the gap. isPast
-// is false if there is no such request.
-func (r *round) pastFor(g *fsm.GapRecord) (d time.Duration, isPast bool) {
+// timeSincePassed returns how long ago the first buffered request arrived that is at least two intervals past the gap.
+// isPast is false if there is no such request.
+func (r *round) timeSincePassed(g *fsm.GapRecord) (d time.Duration, isPast bool) {
 	first := slices.IndexFunc(r.requests, func(q *request) bool { return q.samples.To >= g.To+2*g.Interval })
 	if first < 0 {
 		return 0, false
@@ -105,8 +105,9 @@ func (r *round) pastFor(g *fsm.GapRecord) (d time.Duration, isPast bool) {
 	return r.ageOf(r.requests[first].item), true
 }
 
-// takeGap writes the waiting requests' samples of a gap, and then closes the parts of the gap that are complete.
-func (r *round) takeGap(ctx context.Context, g *fsm.GapRecord, waiting []*request) error {
+// storeGapSamples writes the waiting requests' samples of a gap, and then closes the parts of the gap that are
+// complete.
+func (r *round) storeGapSamples(ctx context.Context, g *fsm.GapRecord, waiting []*request) error {
 	closer := late.NewCloser(g, r.deps.Memory)
 	defer closer.Release()
 	within, err := r.judgeGap(ctx, g, closer)
@@ -149,11 +150,11 @@ func (r *round) judgeGap(ctx context.Context, g *fsm.GapRecord, closer *late.Clo
 	around := slices.DeleteFunc(slices.Clone(r.requests), func(q *request) bool {
 		return q.gaveUpFor == g.ID || !closer.WantsSurveyed(q.samples)
 	})
-	if err := r.showBuffered(ctx, around, closer.Survey); err != nil {
+	if err := r.forEachBuffered(ctx, around, closer.Survey); err != nil {
 		return nil, err
 	}
 	closer.EndSurvey()
-	if err := r.showBuffered(ctx, around, closer.Judge); err != nil {
+	if err := r.forEachBuffered(ctx, around, closer.Judge); err != nil {
 		return nil, err
 	}
 	within := slices.DeleteFunc(around, func(q *request) bool { return !q.reaches(g) })
@@ -225,7 +226,7 @@ func (r *round) closePeriods(ctx context.Context, g *fsm.GapRecord, periods []fs
 	return nil
 }
 
-func (r *round) showBuffered(ctx context.Context, requests []*request, use func(late.Body)) error {
+func (r *round) forEachBuffered(ctx context.Context, requests []*request, use func(late.Body)) error {
 	for _, q := range requests {
 		err := r.readBuffered(q, func(_ *decode.Request, body late.Body) error {
 			use(body)

@@ -71,7 +71,7 @@ func (r *round) storeUnlogged(ctx context.Context, requests []*request, filter u
 			return nil
 		}
 		if isPossible {
-			if err := r.storeLacking(ctx, found, item); err != nil {
+			if err := r.storeMissing(ctx, found, item); err != nil {
 				return err
 			}
 			item.Tally.SetLogged()
@@ -94,10 +94,10 @@ func (r *round) storeUnlogged(ctx context.Context, requests []*request, filter u
 	return nil
 }
 
-// storeLacking writes the samples of one request that the search found to be missing from the log. If that is the whole
+// storeMissing writes the samples of one request that the search found to be missing from the log. If that is the whole
 // request, the batches get the id that it would have from the current source, so that a retry after a switchover is a
 // duplicate. Otherwise the id depends on the content.
-func (r *round) storeLacking(ctx context.Context, found *unlogged.Samples, item *standby.Item) error {
+func (r *round) storeMissing(ctx context.Context, found *unlogged.Samples, item *standby.Item) error {
 	if found.IsEmpty() {
 		return nil
 	}
