@@ -154,7 +154,7 @@ func (r *refillRun) run() (err error) {
 // recordResolved reports the last comparison to the cluster, which resolves the findings that it no longer shows.
 func (r *refillRun) recordResolved(outcome *refill.Outcome) {
 	if report := cmp.Or(outcome.After, outcome.Before); report != nil && r.recorded != nil && r.level >= fsm.Level8 {
-		r.recorded.OnlyMends = true
+		r.recorded.OnlyResolves = true
 		r.record(report, nil)
 	}
 }

@@ -56,9 +56,9 @@ func (p *Proof) Due(now time.Time, known fsm.Period, every time.Duration) (due f
 // recheckMax is the longest period that one recheck of findings covers.
 const recheckMax = 2 * hour
 
-// Looks returns the runs that would recheck the open findings, newest first. It omits time beyond fsm.VerifyReach,
+// Rechecks returns the runs that would recheck the open findings, newest first. It omits time beyond fsm.VerifyReach,
 // because servers retain little more than a week of data.
-func (p *Proof) Looks(known fsm.Period) (rechecks []fsm.ProofFinding) {
+func (p *Proof) Rechecks(known fsm.Period) (rechecks []fsm.ProofFinding) {
 	kept := fsm.Period{From: known.To - fsm.VerifyReach.Milliseconds(), To: known.To}
 	for _, f := range slices.Backward(p.Open()) {
 		whole := periods{f.Period}.widened().within(kept).enclosure()

@@ -104,7 +104,7 @@ func (p *Proof) resolveFindings(r *Run) (hasResolved bool) {
 // A run cannot resolve time that no server retains any more, or anything if it did not read all servers.
 func (r *Run) resolvedPartsOf(f fsm.ProofFinding) periods {
 	groups := slices.DeleteFunc(slices.Clone(r.ByGroup), func(g Group) bool { return !mayBeSame(keyOf(g.ID), f.Group) })
-	if r.Selection.LacksServers || len(groups) == 0 || f.Group == 0 && r.OnlyMends {
+	if r.Selection.LacksServers || len(groups) == 0 || f.Group == 0 && r.OnlyResolves {
 		return nil
 	}
 	resolved := periods{f.Period}.within(r.Period)

@@ -76,7 +76,7 @@ func (k Keeper) Record(ctx context.Context, run *Run, every time.Duration) error
 	switch level := k.State.FeatureLevel(); {
 	case level >= fsm.Level8:
 		return k.change(ctx, run.Destination, func(p *Proof) bool { return p.add(*run, every) })
-	case level == fsm.Level7 && !run.OnlyMends:
+	case level == fsm.Level7 && !run.OnlyResolves:
 		return k.CommitRun(ctx, &run.VerifyRun)
 	}
 	return nil
@@ -124,10 +124,10 @@ func (p *Proof) add(r Run, every time.Duration) (isChanged bool) {
 		r.ByGroup[i].awaitSources(r.Time)
 	}
 	hasResolved := p.resolveFindings(&r)
-	if r.OnlyMends && !hasResolved {
+	if r.OnlyResolves && !hasResolved {
 		return false
 	}
-	if !r.OnlyMends {
+	if !r.OnlyResolves {
 		p.addFindings(&r)
 		p.addCompared(&r, every)
 	}

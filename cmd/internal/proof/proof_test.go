@@ -116,7 +116,7 @@ func unsent(_ *proof.Run, g *proof.Group)        { g.Findings, g.Unsent = nil, g
 func ofEverySeries(_ *proof.Run, g *proof.Group) { g.IsSample = false }
 func ofLab(_ *proof.Run, g *proof.Group)         { g.ID = lab }
 func delayed(_ *proof.Run, g *proof.Group)       { g.SettledTo -= hour }
-func refills(r *proof.Run, _ *proof.Group)       { r.OnlyMends = true }
+func refills(r *proof.Run, _ *proof.Group)       { r.OnlyResolves = true }
 func ignores(r *proof.Run, _ *proof.Group)       { r.Selection.Ignore = []string{"a"} }
 
 func gap(op string, group fsm.GroupID, from, to int64) step {

@@ -17,9 +17,9 @@ type Run struct {
 	ByGroup   []Group            `json:"by_group,omitempty"`
 	LeavesOut bool               `json:"leaves_out,omitempty"` // some series count as left out of a gap on purpose
 	Failure   string             `json:"failure,omitempty"`    // written by highlander, not quoted from a response
-	// OnlyMends means that the run can only resolve findings. It is set for the final comparison of a refill, which may
-	// cover a single group, or history from before the storage was in use.
-	OnlyMends bool `json:"only_mends,omitempty"`
+	// OnlyResolves means that the run can only resolve findings. It is set for the final comparison of a refill, which
+	// may cover a single group, or history from before the storage was in use.
+	OnlyResolves bool `json:"only_mends,omitempty"`
 }
 
 // Group is what a run has seen of one group.

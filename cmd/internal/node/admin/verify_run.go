@@ -21,7 +21,7 @@ func (h *adminHandler) recordVerifyRun(ctx context.Context, run proof.Run) error
 		return fmt.Errorf("%w: expected a period in the past", api.ErrBadInput)
 	}
 	every := h.deps.Reporter.Unattended().Every(run.Destination)
-	if err := h.deps.Proofs.Record(ctx, &run, every); err != nil || run.OnlyMends {
+	if err := h.deps.Proofs.Record(ctx, &run, every); err != nil || run.OnlyResolves {
 		return err
 	}
 	if run.Failure != "" {

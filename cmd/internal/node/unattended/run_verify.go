@@ -38,7 +38,7 @@ func (w *worker) verify(ctx context.Context) error {
 // recheckFindings rechecks one part of the open findings, taking the parts in turn. A replay or a late shard may have
 // delivered the missing samples in the meantime.
 func (w *worker) recheckFindings(ctx context.Context, f *Facts, p *proof.Proof) error {
-	looks := p.Looks(f.knownPeriod(w.destination))
+	looks := p.Rechecks(f.knownPeriod(w.destination))
 	if len(looks) == 0 || f.State.FeatureLevel() < fsm.Level8 {
 		w.backoff.rechecks = recheckState{}
 		return nil
@@ -52,7 +52,7 @@ func (w *worker) recheckFindings(ctx context.Context, f *Facts, p *proof.Proof) 
 	}
 	look := looks[l.turn%len(looks)]
 	err := w.runVerify(ctx, f, look.Period, proof.Flags(look.FoundBy))
-	if hasResolved := len(proof.Load(f.State, p.Destination).Looks(f.knownPeriod(w.destination))) < len(looks); !hasResolved {
+	if hasResolved := len(proof.Load(f.State, p.Destination).Rechecks(f.knownPeriod(w.destination))) < len(looks); !hasResolved {
 		l.turn++
 		l.pause = l.next(retryAfter, recheckPauseMax)
 	}

@@ -151,7 +151,7 @@ func (w *proofWorld) verifyIfDue() {
 func (w *proofWorld) recordRefill(outcome refill.Outcome) {
 	w.namesLeftOut = w.namesLeftOut || outcome.LeftOut > 0
 	if report := cmp.Or(outcome.After, outcome.Before); report != nil {
-		w.record(report, &proof.Run{VerifyRun: fsm.VerifyRun{Destination: "lts"}, OnlyMends: true})
+		w.record(report, &proof.Run{VerifyRun: fsm.VerifyRun{Destination: "lts"}, OnlyResolves: true})
 	}
 }
 
