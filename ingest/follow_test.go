@@ -27,7 +27,7 @@ func TestWarmFollowerGoesOnWithTheFills(t *testing.T) {
 			a.targets[0].fails = false
 		}
 		c.scrape(2*time.Minute, a, b)
-		expect.Equal(c, "warm tables that were taken over", c.logged("a warm table"), 2)
+		expect.Equal(c, "warm tables that were taken over", c.logged("reusing the series table"), 2)
 		c.expectWhole(a, b)
 	}, func(o *ingest.Options) { o.WarmSeries = 1 })
 }

@@ -21,7 +21,7 @@ import (
 // Errors of Buffer.Add. The standby that sent the request keeps its samples, and sends them again.
 var (
 	ErrFull   = errors.New("the standby buffer is full; try again")
-	ErrNoCopy = errors.New("no other node has taken a copy of the standby's request; try again")
+	ErrNoCopy = errors.New("no other node has stored a copy of the standby's request; try again")
 )
 
 // Source identifies a source by its group and its name.

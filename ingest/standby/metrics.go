@@ -20,7 +20,7 @@ func registerMetrics(reg prometheus.Registerer, b *Buffer) prometheus.Counter {
 	gauge("highlander_standby_buffer_bytes", "Space that this node's standby buffer takes on disk.",
 		func() float64 { return float64(b.index.used) })
 	gauge("highlander_standby_buffer_single_copy_requests",
-		"Requests in the standby buffer that only the leader has, although there are other voters; on the leader, 0 elsewhere.",
+		"Requests in the standby buffer that only the leader has, although there are other voters. Always 0 on followers.",
 		func() (n float64) {
 			if b.lead == nil || b.lead.voters == 0 {
 				return 0

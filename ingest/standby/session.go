@@ -62,7 +62,7 @@ func (b *Buffer) copyToVoter(ctx context.Context, voter Node, collected func()) 
 		err := s.run(ctx, func() {
 			collected()
 			if failing {
-				b.deps.Logger.Info("the standby buffer is copied to a node again", "node", voter.Name)
+				b.deps.Logger.Info("copying the standby buffer to a node works again", "node", voter.Name)
 				failing = false
 			}
 		})
@@ -254,7 +254,7 @@ func (s *voterSession) post(ctx context.Context, path string, message []byte, re
 		return read(answer)
 	}
 	text, _ := io.ReadAll(io.LimitReader(answer, 1<<10))
-	return fmt.Errorf("the node answered %s: %s", resp.Status, bytes.TrimSpace(text))
+	return fmt.Errorf("the node responded with %s: %s", resp.Status, bytes.TrimSpace(text))
 }
 
 // notifyingReader calls notice after each read.
@@ -274,7 +274,7 @@ const inventoryEntryBytes = 16 + 8 // size of a request's id and arrival time
 // Reasons why the leader does not take a request that only a voter has.
 var (
 	errUnneeded = errors.New("the source is current: its requests are not needed")
-	errLate     = errors.New("the backfill has begun with younger requests of the source")
+	errLate     = errors.New("the backfill has begun with newer requests of the source")
 )
 
 // exchangeMissingRequests compares the buffers of this node and the voter. It queues the requests that the voter lacks, and stores the

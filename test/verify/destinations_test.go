@@ -23,13 +23,13 @@ func TestGapIsRefilledAtEachDestinationWithoutFlags(t *testing.T) {
 	r.waitGapListed()
 
 	const advice = "second has no query URL: add verify.query_url to its remote_write entry"
-	expectOutput(t, node.Command("refill", "--gap", "1", "--yes"), 0, "samples to lts", "second still lacks that period", advice)
+	expectOutput(t, node.Command("refill", "--gap", "1", "--yes"), 0, "samples to lts", "That period is still missing from second", advice)
 	expectOutput(t, node.Command("gap", "list"), 0, "refill --gap 2", advice)
 	expectOutput(t, node.Command("refill", "--gap", "2", "--yes"), 1, advice)
 
 	node.SetDestinations(first.queryableAs("lts"), second.queryableAs("second"))
 	node.Reload()
-	expectOutput(t, node.Command("verify"), 1, "Give --destination one of lts and second")
+	expectOutput(t, node.Command("verify"), 1, "Set --destination to one of lts and second")
 	expectOutput(t, node.Command("verify", "--destination", "second"), 1, second.query, "missing", "--destination second")
 	expectOutput(t, node.Command("verify", "--query-url", first.query), 0, "The storage is complete.")
 	node.WaitMetric(`highlander_verify_findings{destination="second"}`, func(n float64) bool { return n == 1 })

@@ -90,7 +90,7 @@ func (m *Merger) TidyBuffer() {
 
 // Forget drops the requests of a source that have arrived up to a time, at an operator's command.
 func (m *Merger) Forget(s standby.Source, upTo time.Time) {
-	m.deps.Logger.Info("an operator's command forgets a source: its buffered requests are dropped",
+	m.deps.Logger.Info("a source is forgotten at an operator's request, and its buffered requests are dropped",
 		"tenant", s.Group.Tenant, "group", s.Group.Name, "source", s.Name, "requests", m.dropBefore(s, upTo.UnixMicro()+1))
 }
 

@@ -50,7 +50,7 @@ func (m *Merger) buildCutoffs(ctx context.Context, s *switchover) bool {
 			return true
 		}
 		if isFirst && ctx.Err() == nil {
-			m.deps.Logger.Error("the cutoffs of a switchover cannot be built; highlander tries again", "err", err)
+			m.deps.Logger.Error("cannot find the newest sample of each series for a switchover; highlander tries again", "err", err)
 		}
 		if !sleep(ctx, retryPause) {
 			break
@@ -93,7 +93,7 @@ func (m *Merger) readCutoffs(ctx context.Context, s *switchover) (*cutoff.Cutoff
 	job := &recent.Job{Group: id, From: s.state.From, Labels: options.Decode.Labels, Begin: b.Begin, Wants: b.Wants, WithLate: true}
 	job.Use = func(d *recent.Decoded) {
 		if d.Err != nil {
-			m.deps.Logger.Warn("a batch cannot be decoded, so it sets no cutoffs; the new current source may send its samples again",
+			m.deps.Logger.Warn("a batch cannot be decoded at a switchover; the new current source may duplicate its samples",
 				"index", d.Index, "err", d.Err)
 			return
 		}
@@ -158,7 +158,7 @@ func (m *Merger) logSwitchover(s *switchover) {
 		logger = logger.With("path", path)
 	}
 	if s.isContinued {
-		logger.Info("the backfill of a switchover that an earlier leader began is finished")
+		logger.Info("finished the backfill of a switchover that an earlier leader began")
 		return
 	}
 	logger.Info("current source changed", "from", fsm.ServerOf(s.change.From), "reason", s.change.Reason, "newest_before_ms", s.state.Boundary,

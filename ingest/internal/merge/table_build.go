@@ -66,7 +66,7 @@ func (f *tables) retryBuild(ctx context.Context, err error, list ...*groupTable)
 		return
 	}
 	if wasFailing := f.isFailing.Swap(true); !wasFailing {
-		f.deps.Logger.Warn("the table of series for fills cannot be built; writes wait while highlander tries again", "err", err)
+		f.deps.Logger.Warn("cannot build the series table for fills; writes wait while highlander tries again", "err", err)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -98,7 +98,7 @@ func (f *tables) builderOf(id fsm.GroupID, start uint64) *rebuild.Builder {
 		delete(f.deps.Warm.Builders, id)
 		if b.Next >= max(start, f.deps.Recent.First()) && b.Continue(f.factsOf(id), options) {
 			if f.deps.Lines.Allow() {
-				f.deps.Logger.Info("a warm table is taken over", "tenant", id.Tenant, "group", id.Name, "series", b.Table.Series())
+				f.deps.Logger.Info("reusing the series table that this node kept as a follower", "tenant", id.Tenant, "group", id.Name, "series", b.Table.Series())
 			}
 			return b
 		}

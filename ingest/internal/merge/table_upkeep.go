@@ -160,7 +160,7 @@ func (u *upkeep) releaseDue(ctx context.Context) (again bool) {
 	if err := u.write(ctx, g, list, 0); err != nil {
 		g.isBroken.Store(true)
 		if u.deps.Lines.Allow() {
-			u.deps.Logger.Debug("fills are tried again", "tenant", g.id.Tenant, "group", g.id.Name, "err", err)
+			u.deps.Logger.Debug("cannot write fills; highlander tries again", "tenant", g.id.Tenant, "group", g.id.Name, "err", err)
 		}
 		return false
 	}

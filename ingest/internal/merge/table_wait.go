@@ -39,7 +39,7 @@ const (
 var (
 	// ErrAwaitsStandby means that a request of the current source must be retried after a standby has caught up.
 	ErrAwaitsStandby = errors.New("the source has missed scrapes, and a standby may still send them; try again")
-	errAwaitsFormer  = errors.New("the source that was current before is still sending its last scrapes; try again")
+	errAwaitsFormer  = errors.New("the previous current source is still sending its last scrapes; try again")
 )
 
 // judgeWait returns what keeps an inspected request from being written now: an obstacle for a short wait, or an error for
