@@ -61,8 +61,8 @@ func (h Horizon) dueUpTo(interval int64) int64 {
 
 func isTakenFill(sc *scrape) bool { return isTaken(sc) && sc.has(isFill) }
 
-// mayHaveDueOf reports whether the current source may be overdue for any held sample of a target.
-func (t *Table) mayHaveDueOf(g *target, horizon Horizon) bool {
+// mayHaveDueSamplesOf reports whether the current source may be overdue for any held sample of a target.
+func (t *Table) mayHaveDueSamplesOf(g *target, horizon Horizon) bool {
 	if g.held.count == 0 {
 		return false
 	}
@@ -78,14 +78,14 @@ func (t *Table) mayHaveDueOf(g *target, horizon Horizon) bool {
 	return g.held.earliest <= horizon.dueUpTo(g.interval())
 }
 
-// mayHaveDue reports whether the current source may be overdue for any held sample.
-func (t *Table) mayHaveDue(horizon Horizon) bool {
+// mayHaveDueSamples reports whether the current source may be overdue for any held sample.
+func (t *Table) mayHaveDueSamples(horizon Horizon) bool {
 	isOld := func(rq request) bool { return rq.holds > 0 && rq.scraped < horizon.Usual }
 	if !t.hasOldOwn() && !slices.ContainsFunc(t.held.requests, isOld) {
 		return false
 	}
 	for i := range t.targets.list {
-		if t.mayHaveDueOf(&t.targets.list[i], horizon) {
+		if t.mayHaveDueSamplesOf(&t.targets.list[i], horizon) {
 			return true
 		}
 	}

@@ -40,6 +40,6 @@ func TestRowsAreNotJudgedUntilAHeldSampleIsDue(t *testing.T) {
 		horizon := Horizon{Usual: usual, Retried: usual - RetryTime.Milliseconds()}
 		r := &table.rows[0]
 		o := table.judgeAtHorizon(r, table.held.oldest(r), horizon)
-		expect.Equal(t, "a sample may be due", table.mayHaveDue(horizon), o != wait(notDue))
+		expect.Equal(t, "a sample may be due", table.mayHaveDueSamples(horizon), o != wait(notDue))
 	}
 }

@@ -31,7 +31,7 @@ func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 	}
 	on := occasion{upTo: forever, horizon: &horizon}
 	judgesAll := t.holdsUndelayed()
-	if !judgesAll && !t.mayHaveDue(horizon) {
+	if !judgesAll && !t.mayHaveDueSamples(horizon) {
 		t.sweepAt = len(t.rows) // the usual case, which needs no pass over the rows
 	}
 	for until := t.sweepAt + rowsPerStep; t.sweepAt < len(t.rows) && t.held.count > 0; t.sweepAt++ {
@@ -39,7 +39,7 @@ func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 			return t.fills, false
 		}
 		for r := &t.rows[t.sweepAt]; r.held != 0; {
-			if !judgesAll && !t.mayHaveDueOf(t.targetOf(r), horizon) {
+			if !judgesAll && !t.mayHaveDueSamplesOf(t.targetOf(r), horizon) {
 				break
 			}
 			isRemoved := t.settleOldest(r, &on)

@@ -96,7 +96,7 @@ func (c *comparison) offer(p *plan, have []int64, isOffered func(server int, scr
 			f := &p.choices[server][i]
 			f.interval = c.intervalAt(p.target, scrapes[i].T)
 			at.isAmongOwn = at.isAmongOwn && c.isAuthoritative(server, scrapes[i].T)
-			if !at.isHole(f.interval) || p.makesTwice(have, server, i, at) {
+			if !at.isHole(f.interval) || p.wouldStoreIntervalTwice(have, server, i, at) {
 				return false
 			}
 			f.withheld = c.whyWithholdScrape(p, server, i, at)
@@ -115,7 +115,7 @@ func (c *comparison) whyWithholdScrape(p *plan, server, i int, at place) Kind {
 	}
 	// Suppose each server scrapes itself, and server a restarts during a gap. A scrape of b between two scrapes of a
 	// would look like a counter reset and a jump.
-	if p.hasOwnValues && !continuesOwn(p.scrapes[server], scrape.T, at) {
+	if p.hasOwnValues && !bordersOwnScrape(p.scrapes[server], scrape.T, at) {
 		return OtherValues
 	}
 	if c.isAuthoritative(server, scrape.T) {
@@ -150,8 +150,8 @@ func (c *comparison) whyWithholdFailure(p *plan, server int, t, interval int64) 
 	return ""
 }
 
-// continuesOwn reports whether a hole has a scrape of this server at one of its edges, or has no edge in view.
-func continuesOwn(scrapes []Sample, t int64, at place) bool {
+// bordersOwnScrape reports whether a hole has a scrape of this server at one of its edges, or has no edge in view.
+func bordersOwnScrape(scrapes []Sample, t int64, at place) bool {
 	if at.before == never && at.after == never {
 		return true
 	}

@@ -94,10 +94,10 @@ func (c *comparison) areConsecutive(v *version, i int) bool {
 
 func isOneInterval(distance, interval int64) bool { return distance < 5*interval/4 }
 
-// makesTwice reports whether adding scrape i would leave another server's scrape between two consecutive
+// wouldStoreIntervalTwice reports whether adding scrape i would leave another server's scrape between two consecutive
 // scrapes of this server. That can happen if servers scrape half an interval apart, so that b has room on
 // both sides of a scrape of a.
-func (p *plan) makesTwice(have []int64, server, i int, at place) bool {
+func (p *plan) wouldStoreIntervalTwice(have []int64, server, i int, at place) bool {
 	scrapes, choices := p.scrapes[server], p.choices[server]
 	encloses := func(k int, toNeighbour int64) bool {
 		distance := max(scrapes[k].T-scrapes[i].T, scrapes[i].T-scrapes[k].T)
