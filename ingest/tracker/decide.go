@@ -52,7 +52,7 @@ func (g *group) ruleInput(state *fsm.Group, oldest func(string) (int64, bool)) m
 		a := fsm.Arrival{
 			Last: s.lastHeard(), Newest: s.newest, ClockAhead: s.clockAhead(), Interval: s.usualInterval(),
 			Weight: s.weight, SteadySince: s.steadySince, FreshSince: s.freshSince,
-			GainedAt:     latestTime(s.gainedAt, s.steadySince, g.allRejected), // a source that was silent gets time to catch up
+			GainedAt:     latestTime(s.gainedAt, s.steadySince, g.allRejected, g.heldBackAt), // after these, a source gets time to catch up
 			BufferedFrom: fsm.NoneBuffered, Rate: s.samplesPerSecond(), ResumedAt: s.resumedAt,
 			WrongClockFor: s.wrongClockFor(),
 		}

@@ -64,6 +64,16 @@ func (t *Tracker) IsSending(id fsm.GroupID, source string) bool {
 	return s != nil && !s.pace.last.IsZero() && !s.isSilent(t.deps.Now())
 }
 
+// NoteHeldBack records that the leader was too busy to take a request of a group's current source promptly. The source
+// is then not replaced for its lag: the leader would have to write the same samples in a backfill, with more work.
+func (t *Tracker) NoteHeldBack(id fsm.GroupID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if g := t.groups[id]; g != nil {
+		g.heldBackAt = t.deps.Now()
+	}
+}
+
 // MayGiveUp reports whether a source may drop a request that has to wait for more than a few seconds.
 func (t *Tracker) MayGiveUp(id fsm.GroupID, source string) bool {
 	t.mu.Lock()

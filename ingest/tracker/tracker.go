@@ -45,6 +45,7 @@ type Tracker struct {
 
 	mu          sync.Mutex    // mu guards all fields below, all groups and all sources
 	allRejected time.Time     // when all requests were last rejected; zero: that never happened
+	heldBackAt  time.Time     // see NoteHeldBack
 	accepting   time.Duration // for how long this leader has accepted requests, all such times together
 	groups      map[fsm.GroupID]*group
 	tenants     map[string]*tenant

@@ -1,8 +1,8 @@
 package fill
 
 import (
-	"iter"
 	"slices"
+	"time"
 
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/holes"
@@ -35,31 +35,57 @@ type Patience struct {
 	ForCatchUp, ForScrape bool
 }
 
-// JudgeWait returns the strongest reason for the inspected request to wait, among those that the patience allows.
-func (t *Table) JudgeWait(p Patience) Wait {
-	switch {
-	case p.Former != "" && t.awaitsFormer(p.Former):
-		return ForFormer
-	case p.ForCatchUp && t.awaitsCatchUp():
-		return ForCatchUp
-	case p.ForScrape && t.expectsScrape():
-		return ForScrape
+// scrapeTimeout is the default scrape_timeout of Prometheus.
+const scrapeTimeout = 10 * time.Second
+
+// ShardSpread returns by how much a source's newest sample may be ahead of a scrape that it has yet to send. That
+// scrape may have been slow, and then have waited for its request to fill up.
+func (t *Table) ShardSpread() time.Duration { return scrapeTimeout + t.Delay }
+
+// Awaited lists the scrapes of a request before which a standby's scrape is expected. With it, a request that waits
+// with ForScrape need not be decoded again to learn whether its wait is over.
+type Awaited []ownScrape
+
+// JudgeWait returns the strongest reason for the inspected request to wait, among those that the patience allows. The
+// list is for ForScrape only.
+func (t *Table) JudgeWait(p Patience) (Wait, Awaited) {
+	if p.Former != "" && t.awaitsFormer(p.Former) {
+		return ForFormer, nil
 	}
-	return NoWait
+	if !p.ForCatchUp && !p.ForScrape {
+		return NoWait, nil
+	}
+	scrapes := t.inspectedScrapes()
+	if p.ForCatchUp && t.awaitsCatchUp(scrapes) {
+		return ForCatchUp, nil
+	}
+	if !p.ForScrape {
+		return NoWait, nil
+	}
+	if awaited := t.StillAwaited(scrapes); len(awaited) > 0 {
+		return ForScrape, awaited
+	}
+	return NoWait, nil
 }
 
-// awaitsCatchUp reports whether ForCatchUp applies to the inspected request.
-func (t *Table) awaitsCatchUp() bool {
+// StillAwaited removes the scrapes that no longer have to wait from a list of this table.
+func (t *Table) StillAwaited(list Awaited) Awaited {
+	return slices.DeleteFunc(list, func(id ownScrape) bool { return !t.expectsScrapeBefore(id) })
+}
+
+// awaitsCatchUp reports whether ForCatchUp applies to a request with these scrapes.
+func (t *Table) awaitsCatchUp(scrapes []ownScrape) bool {
 	var resumed, all int
 	isExpected := false
 	counted := make(map[*target]bool)
-	for next := range t.nextScrapes() {
-		if counted[next.target] {
+	for _, id := range scrapes {
+		next, ok := t.findNextScrape(id)
+		if !ok || counted[next.target] {
 			continue
 		}
 		counted[next.target] = true
 		all++
-		if holes.IsHole(next.own.time-next.last.time, next.target.interval()) {
+		if next.endsHole() {
 			resumed++
 			if !isExpected && next.own.verdict == open {
 				isExpected = t.standbyMayYetSend(next.target, next.last.time, next.own.time)
@@ -69,60 +95,58 @@ func (t *Table) awaitsCatchUp() bool {
 	return isExpected && 2*resumed > all
 }
 
-// expectsScrape reports whether ForScrape applies to the inspected request.
-func (t *Table) expectsScrape() bool {
-	for next := range t.nextScrapes() {
-		g := next.target
-		own := next.own
-		if own.verdict != open || !holes.IsHole(own.time-next.last.time, g.interval()) {
-			continue
-		}
-		isOnTime := func(p presence) bool {
-			return p.source != t.current && !p.hasLeft && p.newest() >= own.time-2*g.interval()-t.Delay.Milliseconds()
-		}
-		if slices.ContainsFunc(g.sources, isOnTime) && t.standbyMayYetSend(g, next.last.time, own.time) {
-			return true
-		}
+// expectsScrapeBefore reports whether ForScrape applies to a scrape of the current source.
+func (t *Table) expectsScrapeBefore(id ownScrape) bool {
+	next, ok := t.findNextScrape(id)
+	if !ok || next.own.verdict != open || !next.endsHole() {
+		return false
 	}
-	return false
+	g := next.target
+	isOnTime := func(p presence) bool {
+		if p.source == t.current || p.hasLeft {
+			return false
+		}
+		// An overloaded standby skips scrapes too. Waiting for those would only make the current source fall behind.
+		hasPassed := t.source(p.source).buffered > id.time+t.ShardSpread().Milliseconds()
+		return !hasPassed && p.newest() >= id.time-2*g.interval()-t.Delay.Milliseconds()
+	}
+	return slices.ContainsFunc(g.sources, isOnTime) && t.standbyMayYetSend(g, next.last.time, id.time)
 }
 
-// nextScrape is a good scrape of the inspected request, with the last good one before it that is taken, or will be.
+// inspectedScrapes returns the scrapes of the inspected request that may have been good, each once.
+func (t *Table) inspectedScrapes() (list []ownScrape) {
+	seen := make(map[ownScrape]bool)
+	for i := range t.inspected {
+		s := &t.inspected[i]
+		r := &t.rows[s.row]
+		id := ownScrape{r.target, s.Time}
+		suggestsGoodScrape := r.has(isScraped) && !r.has(isReport) && s.Kind == wire.Scraped
+		isRepeated := len(list) > 0 && list[len(list)-1] == id // as for most samples, which saves the lookup
+		if suggestsGoodScrape && !isRepeated && !seen[id] {
+			seen[id] = true
+			list = append(list, id)
+		}
+	}
+	return list
+}
+
+// nextScrape is a good scrape of the current source, with the last good one before it that is taken, or will be.
 type nextScrape struct {
 	target    *target
 	own, last *scrape
 }
 
-// nextScrapes yields each good scrape in the inspected request.
-func (t *Table) nextScrapes() iter.Seq[nextScrape] {
-	return func(yield func(nextScrape) bool) {
-		type key struct {
-			target uint32
-			time   int64
-		}
-		seen := make(map[key]bool)
-		isKept := func(sc *scrape) bool {
-			return isTakenAndGood(sc) || sc.source == t.current && isOpenAndGood(sc)
-		}
-		for i := range t.inspected {
-			s := &t.inspected[i]
-			r := &t.rows[s.row]
-			suggestsGoodScrape := r.has(isScraped) && !r.has(isReport) && s.Kind == wire.Scraped
-			if !suggestsGoodScrape || seen[key{r.target, s.Time}] {
-				continue
-			}
-			seen[key{r.target, s.Time}] = true
-			g := t.targetOf(r)
-			next := nextScrape{g, g.find(t.current, s.Time), g.before(s.Time, isKept)}
-			isGoodScrape := next.own != nil && next.own.state == good
-			if !isGoodScrape || next.last == nil || g.step.interval() == 0 {
-				continue
-			}
-			if !yield(next) {
-				return
-			}
-		}
+func (n nextScrape) endsHole() bool { return holes.IsHole(n.own.time-n.last.time, n.target.interval()) }
+
+// findNextScrape returns false if the scrape is not good, is the first of its target, or has no known interval.
+func (t *Table) findNextScrape(id ownScrape) (next nextScrape, ok bool) {
+	isKept := func(sc *scrape) bool {
+		return isTakenAndGood(sc) || sc.source == t.current && isOpenAndGood(sc)
 	}
+	g := &t.targets.list[id.target]
+	next = nextScrape{g, g.find(t.current, id.time), g.before(id.time, isKept)}
+	isGoodScrape := next.own != nil && next.own.state == good
+	return next, isGoodScrape && next.last != nil && g.step.interval() != 0
 }
 
 // standbyMayYetSend reports whether a standby may still send the scrapes for a hole in a target, and no standby has
@@ -191,5 +215,5 @@ func (t *Table) expectsSampleOf(former sourceID, r *row) bool {
 	if last.state == good {
 		return !g.isSurelyWhole(last)
 	}
-	return r.lastBy == former // a failed scrape has a stale marker for each series that its source had
+	return r.isLiveBy(former) // a failed scrape has a stale marker for each series that has not ended before
 }

@@ -20,6 +20,9 @@ const (
 	smallBackfillsMax  = 128
 	smallBackfillBytes = 256 << 10
 
+	// backfillPauseMax is the longest pause between two attempts of a backfill. Each attempt decodes several requests.
+	backfillPauseMax = time.Second
+
 	checkInterval = time.Second // how often a switchover checks whether its cutoffs are still needed
 	holdMargins   = 5           // for how many margins after its backfill a switchover may hold the log
 
@@ -118,6 +121,7 @@ func (m *Merger) backfillSource(ctx context.Context, s *switchover) bool {
 	if s.isOfUnrelated() {
 		backfill = m.backfillUnrelated
 	}
+	pause := retryPause
 	for warned := false; ; {
 		slots := m.switchovers.slots
 		if m.deps.Standbys.Bytes(s.source) <= smallBackfillBytes {
@@ -144,9 +148,10 @@ func (m *Merger) backfillSource(ctx context.Context, s *switchover) bool {
 				"tenant", s.source.Group.Tenant, "group", s.source.Group.Name, "source", s.source.Name, "err", err)
 			warned = true
 		}
-		if !sleep(ctx, retryPause) {
+		if !sleep(ctx, pause) {
 			return false
 		}
+		pause = min(2*pause, backfillPauseMax)
 	}
 }
 

@@ -117,7 +117,7 @@ func (f *tables) hold(g *groupTable, next *unreadRequest) {
 // holds g.lock.
 func (f *tables) readUpTo(g *groupTable, upTo int64) {
 	for read := 0; read < liveReadBytesMax; {
-		next := f.findUnread(g, upTo)
+		next := f.findUnread(g, upTo+g.table.ShardSpread().Milliseconds())
 		if !f.load(g, &next) {
 			return
 		}

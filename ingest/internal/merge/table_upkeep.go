@@ -15,6 +15,10 @@ import (
 const (
 	upkeepInterval = 500 * time.Millisecond
 	patienceMax    = time.Minute
+	// After a pass over the held samples, the next one waits releasePauseFactor times as long as the pass took, and at
+	// most releasePauseMax.
+	releasePauseFactor = 20
+	releasePauseMax    = 10 * time.Second
 	// filledLinger is how long a table with fills outlives the last standby. A stuck shard of the current source may
 	// still send the samples that the fills have replaced.
 	filledLinger = 15 * time.Minute
@@ -52,6 +56,9 @@ type upkeep struct {
 	differsSince time.Time // see FillStatus.Differ
 	changedSince time.Time // see FillStatus.Configurations
 	hadUpAt      time.Time // when the group last had the metric `up`, or no use for it
+
+	releasedAt  time.Time     // when the last pass over the held samples ended
+	judgingTook time.Duration // the time of that pass, without writing its fills
 }
 
 // runUpkeep keeps the table of a group up to date, until ctx is done or the group no longer needs it.
@@ -62,7 +69,7 @@ func (f *tables) runUpkeep(ctx context.Context, g *groupTable) {
 	for n := 0; ; n++ {
 		// Each step locks the group separately, so that live requests can run in between.
 		u.readStandbys(ctx)
-		u.repeat(ctx, func() bool { return u.releaseDue(ctx) })
+		u.releaseAllDue(ctx)
 		if f.deps.Now().Sub(u.expiredAt) >= fill.ExpireInterval {
 			u.expiredAt = f.deps.Now()
 			u.repeat(ctx, u.expire)
@@ -144,6 +151,17 @@ func (u *upkeep) horizon() (h fill.Horizon, ok bool) {
 	return h, ok
 }
 
+// releaseAllDue makes one pass over the held samples, unless it is too soon after the last pass. When many scrapes
+// fail, a million samples may wait for evidence, and each pass judges all of them again.
+func (u *upkeep) releaseAllDue(ctx context.Context) {
+	if time.Since(u.releasedAt) < min(u.judgingTook*releasePauseFactor, releasePauseMax) {
+		return
+	}
+	u.judgingTook = 0
+	u.repeat(ctx, func() bool { return u.releaseDue(ctx) })
+	u.releasedAt = time.Now()
+}
+
 // releaseDue writes fills for which the current source is overdue.
 func (u *upkeep) releaseDue(ctx context.Context) (again bool) {
 	g := u.g
@@ -151,7 +169,9 @@ func (u *upkeep) releaseDue(ctx context.Context) (again bool) {
 	if !ok || !u.wasReady || g.budget.isSuspended || u.deps.Gate(g.id) != nil {
 		return false
 	}
+	began := time.Now()
 	list, isDone := g.table.Release(horizon)
+	u.judgingTook += time.Since(began)
 	if len(list) == 0 {
 		return !isDone
 	}

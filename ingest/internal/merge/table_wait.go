@@ -1,6 +1,7 @@
 package merge
 
 import (
+	"context"
 	"errors"
 	"maps"
 	"slices"
@@ -44,7 +45,7 @@ var (
 
 // judgeWait returns what keeps an inspected request from being written now: an obstacle for a short wait, or an error for
 // a long one, during which its source keeps the request. The caller holds g.lock.
-func (f *tables) judgeWait(g *groupTable, w *write) (*obstacle, error) {
+func (f *tables) judgeWait(g *groupTable, w *write, newest int64) (*obstacle, error) {
 	if f.deps.Tracker.MayGiveUp(g.id, g.current) {
 		return f.judgeBriefWait(g, w), nil
 	}
@@ -55,16 +56,51 @@ func (f *tables) judgeWait(g *groupTable, w *write) (*obstacle, error) {
 		patience.ForCatchUp = g.catchUps.allows(now, timeout)
 		patience.ForScrape = g.mayPause(w, now, pauseCreditMax)
 	}
-	switch g.table.JudgeWait(patience) {
+	switch wait, awaited := g.table.JudgeWait(patience); wait {
 	case fill.ForFormer:
+		// The shards of a source that was replaced for its lag can be a minute apart, so what the next attempt needs may
+		// be in the buffer already.
+		f.readUpTo(g, newest+fill.RetryTime.Milliseconds())
 		return nil, errAwaitsFormer
 	case fill.ForCatchUp:
 		g.catchUps.spend(now, timeout)
 		return nil, ErrAwaitsStandby
 	case fill.ForScrape:
-		return g.pause(w, now, f.delay(g.id)+pauseSlack), nil
+		o := g.pause(w, now, f.delay(g.id)+pauseSlack)
+		if o != nil {
+			o.scrapes = &awaitedScrapes{group: g, table: g.table, list: awaited, newest: newest}
+		}
+		return o, nil
 	}
 	return nil, nil
+}
+
+// awaitedScrapes is the reason for a request's pause.
+type awaitedScrapes struct {
+	group  *groupTable
+	table  *fill.Table // to which list refers
+	list   fill.Awaited
+	newest int64 // the request's newest sample time
+}
+
+// extendPause reports whether a request pauses for another step. Fifty shards may pause at the same time, so this must
+// cost much less than decoding the request and taking it through the table again.
+func (f *tables) extendPause(ctx context.Context, w *write, a *awaitedScrapes) bool {
+	g := a.group
+	if o, err := f.tryTable(ctx, g); o != nil || err != nil {
+		return false
+	}
+	defer g.release()
+	now := f.deps.Now()
+	if g.table != a.table || g.epoch != w.epoch || !g.mayPause(w, now, pauseCreditMax) {
+		return false
+	}
+	f.readUpTo(g, a.newest)
+	if a.list = g.table.StillAwaited(a.list); len(a.list) == 0 {
+		return false
+	}
+	g.pauses.spend(now)
+	return true
 }
 
 // judgeBriefWait is judgeWait for a sender that may give up. Whatever the reason, the request only pauses, and only for
@@ -79,7 +115,7 @@ func (f *tables) judgeBriefWait(g *groupTable, w *write) *obstacle {
 		Former:    f.awaitedFormer(g, now),
 		ForScrape: !w.isBackfill() && slices.ContainsFunc(f.standbysOf(g), isSendingStandby),
 	}
-	if g.table.JudgeWait(patience) == fill.NoWait {
+	if wait, _ := g.table.JudgeWait(patience); wait == fill.NoWait {
 		return nil
 	}
 	return g.pause(w, now, briefPause)

@@ -15,6 +15,8 @@ const (
 	liveFillTimeMax = 4 * time.Second
 	// briefFillTimeMax is the same for a sender that may give up, whose request may have paused before.
 	briefFillTimeMax = time.Second
+	// heldBackAfter is how long a request must wait for its group's lock to show that the leader is the bottleneck.
+	heldBackAfter = 500 * time.Millisecond
 )
 
 // propose proposes the batches of a prepared request, unless it meets an obstacle. It first commits the standbys'
@@ -30,7 +32,12 @@ func (f *tables) propose(ctx context.Context, w *write) (*obstacle, error) {
 	}
 	body := f.bodyOf(w.Request)
 	body.GoesBack = w.pushed.GoesBack
-	if o, err := f.tryTable(ctx, g); o != nil || err != nil {
+	arrived := time.Now()
+	o, err := f.tryTable(ctx, g)
+	if time.Since(arrived) >= heldBackAfter {
+		f.deps.Tracker.NoteHeldBack(g.id)
+	}
+	if o != nil || err != nil {
 		return o, err
 	}
 	defer g.release()
@@ -43,7 +50,7 @@ func (f *tables) propose(ctx context.Context, w *write) (*obstacle, error) {
 	if needsStandbys := g.table.Inspect(body); needsStandbys && f.isFilling(g.id) && !g.budget.isSuspended {
 		newest, _ := body.Reached()
 		f.readUpTo(g, newest)
-		if o, err := f.judgeWait(g, w); o != nil || err != nil {
+		if o, err := f.judgeWait(g, w, newest); o != nil || err != nil {
 			return o, err
 		}
 	}

@@ -143,6 +143,8 @@ func (m *Merger) deduplicate(w *write) {
 type obstacle struct {
 	built <-chan struct{} // not nil: the table is being built
 	pause time.Duration   // otherwise the request tries again after this time
+	// scrapes is set if the request pauses for a standby's scrapes, and should not try again before they arrive.
+	scrapes *awaitedScrapes
 }
 
 // propose proposes a prepared request. It is the one place where a request waits for its table, or for a standby.
@@ -154,8 +156,11 @@ func (m *Merger) propose(ctx context.Context, w *write) error {
 		}
 		w.Release()
 		w.parts = nil
-		if err := o.await(ctx); err != nil {
-			return err
+		for isWaiting := true; isWaiting; { // the request's deadline bounds its pauses
+			if err := o.await(ctx); err != nil {
+				return err
+			}
+			isWaiting = o.scrapes != nil && m.tables.extendPause(ctx, w, o.scrapes)
 		}
 		if err := m.prepare(w); err != nil {
 			return err
