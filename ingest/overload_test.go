@@ -127,3 +127,41 @@ func TestSlowBackfillIsReported(t *testing.T) {
 		expect.Equal(c, "reports afterwards", len(c.leading().Overloads()), 0)
 	})
 }
+
+// The log takes a second for each request, and a's samples advance at half speed. With several shards, they queue on the
+// leader. With one shard, the leader is not what holds a back.
+func TestSourceIsNotReplacedForLagWhileItsRequestsQueueOnTheLeader(t *testing.T) {
+	for shards, isReplaced := range map[int]bool{1: true, 3: false} {
+		runFills(t, fmt.Sprint(shards, " shards"), 1, func(c *cluster) {
+			send := func(source string, shard int, at time.Time) {
+				c.leading().post(bodyV1(c, series(at, "__name__", fmt.Sprint("m", shard))), by("g", source))
+			}
+			for range 30 {
+				for shard := range shards {
+					send("a", shard, c.now())
+					send("b", shard, c.now())
+				}
+				pass(time.Second)
+			}
+			c.interfere(isBatchOf("g"), func() error { time.Sleep(time.Second); return nil })
+			start := c.now()
+			isRunning := func() bool { return c.now().Sub(start) < 4*time.Minute }
+			var senders sync.WaitGroup
+			for shard := range shards {
+				senders.Go(func() {
+					for ; isRunning(); time.Sleep(scrapeTick) {
+						send("a", shard, start.Add(c.now().Sub(start)/2))
+					}
+				})
+				senders.Go(func() {
+					for ; isRunning(); time.Sleep(time.Second) {
+						send("b", shard, c.now())
+					}
+				})
+			}
+			senders.Wait()
+			c.heal()
+			expect.Equal(c, "has switched over", c.group("g").Epoch > 1, isReplaced)
+		})
+	}
+}

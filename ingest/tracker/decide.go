@@ -59,7 +59,8 @@ func (g *group) ruleInput(state *fsm.Group, oldest func(string) (int64, bool)) m
 		targets, isCompared := g.compareTargets(state, name)
 		// The rates of a few series are rough. Where targets are compared, the current source must lack one too.
 		if s.isFarLarger && (!isCompared || !s.sendsUp || targets.CurrentLacksFor > 0) {
-			a.SendsFarMoreFor = max(0, g.deps.Now().Sub(s.largerSince)-g.slowRound()) // rates swing within a slow round
+			since := latestTime(s.largerSince, g.heldBackAt)
+			a.SendsFarMoreFor = max(0, g.deps.Now().Sub(since)-g.slowRound()) // rates swing within a slow round
 		}
 		a.LacksTargets, a.CurrentLacksFor = targets.LacksTargets, targets.CurrentLacksFor
 		if arrived, buffered := oldest(name); buffered {

@@ -65,7 +65,8 @@ func (t *Tracker) IsSending(id fsm.GroupID, source string) bool {
 }
 
 // NoteHeldBack records that the leader was too busy to take a request of a group's current source promptly. The source
-// is then not replaced for its lag: the leader would have to write the same samples in a backfill, with more work.
+// is then not replaced for its lag or its rate: the leader would have to write the same samples in a backfill, which
+// is more work.
 func (t *Tracker) NoteHeldBack(id fsm.GroupID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
