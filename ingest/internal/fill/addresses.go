@@ -17,7 +17,8 @@ type split struct {
 type splits struct{ complementary, repeated uint8 }
 
 // detectSplitScrape checks whether another address has sent a part of this sample's scrape. It must be called before
-// the sample is recorded in its row.
+// the sample is recorded in its row. Once the target's next scrape begins, the finding is counted in that address's
+// splits, from which isAddressOfCurrent decides whether both addresses are one server.
 func (t *Table) detectSplitScrape(r *row, from sourceID, at int64) {
 	g := t.targetOf(r)
 	if g.split.source != 0 && at > g.split.time { // a new scrape: all shards had time to send the last one
@@ -49,6 +50,8 @@ func (t *Table) detectSplitScrape(r *row, from sourceID, at int64) {
 	}
 }
 
+// add counts one scrape that came from two addresses: as repeated if both sent the same sample, as two servers would,
+// and otherwise as complementary. Halving the counts lets old evidence fade.
 func (s *splits) add(hasRepeats bool) {
 	const memory = 64
 	if s.complementary+s.repeated >= memory {
@@ -62,13 +65,15 @@ func (s *splits) add(hasRepeats bool) {
 	}
 }
 
-// isAddressOfCurrent reports whether a source is the current one under another address. Retries cause a few repeats.
+// isAddressOfCurrent reports whether a source is the current one under another address: in most of the scrapes that
+// both have sent, they sent different series. A majority is enough, because retries cause a few repeats.
 func (ss *sourceList) isAddressOfCurrent(id sourceID) bool {
 	s := ss.source(id).splits
 	return id != ss.current && s.complementary > s.repeated
 }
 
-// looksForAddresses reports whether the current source may have another address.
+// looksForAddresses reports whether the current source may have another address. That is possible only if it is
+// identified by its address and not by a name.
 func (ss *sourceList) looksForAddresses() bool {
 	return ss.current != 0 && ss.source(ss.current).isUnnamed
 }
@@ -90,8 +95,9 @@ func (ss *sourceList) reviewAddresses() {
 	}
 }
 
-// admitBesideAddresses is admitSample for a source that has other addresses. No other source can replace or contradict
-// its samples.
+// admitBesideAddresses is admitSample for a current source that also sends from other addresses. All samples come from
+// one server, so none can replace or contradict another, and only their order matters. It writes the held samples
+// before s, and keeps s if it is newer than the log's last sample or is a retry of that sample.
 func (a *admission) admitBesideAddresses(r *row, s *inspected) bool {
 	a.applyHeld(r, s.Time, &s.Reading, a)
 	if s.Time <= r.last {

@@ -18,6 +18,7 @@ type inspected struct {
 // inspectedLists is shared by all tables, because few of them admit a request at the same time.
 var inspectedLists = sync.Pool{New: func() any { return new(make([]inspected, 0, 2048)) }}
 
+// freeInspected returns the list that Inspect has built to the pool.
 func (t *Table) freeInspected() {
 	*t.pooled = t.inspected
 	inspectedLists.Put(t.pooled)
@@ -71,6 +72,8 @@ func (t *Table) Inspect(b Body) (needsStandbys bool) {
 	return needsStandbys || t.hasAddresses
 }
 
+// inspectCounter learns from a counter sample of the current source whether the target was reset, whether the clocks
+// disagree, and whether the series is really a gauge.
 func (t *Table) inspectCounter(r *row, s wire.Reading) {
 	t.compareValues(r, t.current, s)
 	// If this sample shows that a `…_count` is a gauge, that must be known before the hole before the sample is judged.
@@ -81,7 +84,8 @@ func (t *Table) inspectCounter(r *row, s wire.Reading) {
 }
 
 // simplyContinues reports whether a sample of the current source directly follows the previous one, as nearly all do:
-// there is no failure, no hole, and no other source's scrape of the target in between.
+// there is no failure, no hole, and no other source's scrape of the target in between. Such a sample can be admitted
+// without reading the standbys' requests.
 func (t *Table) simplyContinues(r *row, s wire.Reading) bool {
 	if s.Kind != wire.Scraped || !r.isLiveBy(t.current) {
 		return false
@@ -89,6 +93,8 @@ func (t *Table) simplyContinues(r *row, s wire.Reading) bool {
 	return !holes.IsHole(s.Time-r.last, t.intervalOf(r)) && r.last >= t.targetOf(r).newestOfOthers
 }
 
+// intervalOf returns the interval of a series in milliseconds, or 0 if it is not known. A series with its own times has
+// its own interval, which r.step holds in tenths of a second. Any other series has its target's.
 func (t *Table) intervalOf(r *row) int64 {
 	if r.has(hasOwnTimes) {
 		return int64(r.step) * 100
@@ -140,7 +146,8 @@ func (t *Table) Admit(b Body, isFilling bool) (result Admitted, err error) {
 	return result, nil
 }
 
-// cutRequest tells the body which of its samples stay.
+// cutRequest removes the samples from the body that Admit has left out or moved to the fills, and counts both kinds. It
+// relies on the samples of one series being adjacent in t.inspected.
 func (t *Table) cutRequest(b Body) (result Admitted) {
 	for rest := t.inspected; len(rest) > 0; {
 		n := 0
@@ -163,6 +170,8 @@ func (t *Table) cutRequest(b Body) (result Admitted) {
 	return result
 }
 
+// advanceClock moves the table's clock forward to the time that a request of the current source has reached. It ignores
+// a request whose timestamps are all implausibly far in the future.
 func (t *Table) advanceClock(b Body) {
 	if newest, isBelieved := b.Reached(); isBelieved && b.Counts.Samples() > 0 {
 		if t.clock == never {

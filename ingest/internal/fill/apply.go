@@ -16,8 +16,8 @@ func (t *Table) applyHeld(r *row, upTo int64, next *wire.Reading, a *admission) 
 	}
 }
 
-// judgeOrder drops a held sample that cannot be the next one of its series in the log. Otherwise its outcome is
-// undecided.
+// judgeOrder drops a held sample that cannot be the next one of its series in the log: it is or may be out of order, it
+// would end a series that is not live, or it would make a counter fall. Otherwise its outcome is undecided.
 func (t *Table) judgeOrder(r *row, h *held) outcome {
 	from := t.held.sourceOf(h)
 	switch {
@@ -36,7 +36,9 @@ func (t *Table) judgeOrder(r *row, h *held) outcome {
 	return outcome{}
 }
 
-// judgeHeld decides whether a held sample is written or dropped. The outcome is never to wait.
+// judgeHeld decides whether a held sample is written or dropped. The outcome is never to wait. next is the current
+// source's next sample of the series, or nil. The first rule that decides wins. If none objects, a scraped series
+// follows the verdict on its scrape, and any other series is judged by the samples around it.
 func (t *Table) judgeHeld(r *row, h *held, next *wire.Reading) outcome {
 	from := t.held.sourceOf(h)
 	switch {
@@ -69,7 +71,9 @@ func (t *Table) leavesNoHole(r *row, h *held, next *wire.Reading) bool {
 	return !holes.IsHole(next.Time-r.last, t.intervalOf(r))
 }
 
-// judgeByScrape applies the verdict on a scrape to one of its held samples.
+// judgeByScrape applies the verdict on a scrape to one of its held samples. In general, the sample is written if its
+// scrape is taken. The exceptions are stale markers, postponed samples, counters that would fall, and a series that is
+// missing from the nearby scrape in the log.
 func (t *Table) judgeByScrape(r *row, h *held, next *wire.Reading) outcome {
 	g := t.targetOf(r)
 	from := t.held.sourceOf(h)
@@ -94,7 +98,8 @@ func (t *Table) judgeByScrape(r *row, h *held, next *wire.Reading) outcome {
 }
 
 // judgeByNeighbours decides about a held sample that belongs to no scrape: the result of a rule, or a sample whose
-// timestamp was set by the exporter.
+// timestamp was set by the exporter. There is no verdict to follow, so the sample can be written only if next, the
+// current source's next sample, is known and shows that it fits.
 func (t *Table) judgeByNeighbours(r *row, h *held, next *wire.Reading) outcome {
 	if next == nil {
 		return drop(notBetweenNeighbours)
@@ -105,7 +110,9 @@ func (t *Table) judgeByNeighbours(r *row, h *held, next *wire.Reading) outcome {
 	return either(t.liesBetween(r, h, *next), betweenNeighbours, notBetweenNeighbours)
 }
 
-// isPostponedNeeded reports whether a postponed sample of the current source must be written.
+// isPostponedNeeded reports whether a postponed sample of the current source must be written. sc is its scrape, or nil.
+// The sample may be dropped only if that scrape is skipped and is not a good one: a stale marker in a good scrape
+// really ends its series. If sc has no verdict yet, it may get one here.
 func (t *Table) isPostponedNeeded(r *row, sc *scrape) bool {
 	if sc != nil && sc.verdict == open && !t.mayHaveUnseenScrapes(r, sc) { // a later scrape had its verdict first
 		t.judgeBefore(t.targetOf(r), sc.time+1)

@@ -19,12 +19,14 @@ type upTimes struct {
 func (u upTimes) hasAny() bool { return u.hasOld || u.recent != fsm.Period{} }
 
 // hasCaughtUp reports whether the source has either sent no backlog, or sent a round of scrapes that is recent enough
-// for the table to compare.
+// for the table to compare. round is the source's scrape interval; seven eighths of it count as a round, to allow for
+// jitter.
 func (u upTimes) hasCaughtUp(round int64) bool {
 	return !u.hasOld || u.recent.To-u.recent.From >= round*7/8
 }
 
-// oldUpTo returns the newest sample time that counts as older than the table.
+// oldUpTo returns the newest sample time that counts as older than the table. Up to that time, which includes the clock
+// skew guard, the log may have samples that the table does not know.
 func (t *Table) oldUpTo() int64 { return t.unknownUpTo + t.Guard.Milliseconds() }
 
 // recordUpTimes adds the `up` samples of a request to u.
@@ -45,7 +47,8 @@ func (t *Table) recordUpTimes(u *upTimes, b Body) {
 }
 
 // recordUpsOfStandby records the `up` samples of a standby's request. It must be called before the request's samples
-// are held.
+// are held. If they show that the standby is sending an old backlog, and some of that backlog may be held already, the
+// table asks for the buffer to be read again; see NeedsRereading.
 func (t *Table) recordUpsOfStandby(from sourceID, b Body) {
 	if t.isReplica(from) {
 		return
@@ -61,7 +64,9 @@ func (t *Table) recordUpsOfStandby(from sourceID, b Body) {
 // NeedsRereading reports whether the caller should call ForgetHeld, and pass the buffered requests to Hold again.
 func (t *Table) NeedsRereading() bool { return t.needsRereading }
 
-// backlogUpTo returns the time up to which a standby's samples are left in the buffer, or never.
+// backlogUpTo returns the time up to which a standby's samples are left in the buffer instead of being held, or never.
+// This applies to a standby that may have been a replica before the table was built, but has not been recognized as
+// one: the current source may have delivered that period already.
 func (t *Table) backlogUpTo(from sourceID) int64 {
 	if t.isReplica(from) || !t.mayBeFormerReplica(from, t.source(from).ups) {
 		return never

@@ -60,6 +60,8 @@ type OwnTarget struct{ Job, OfCurrent, OfStandby string }
 
 const namesMax = 5
 
+// add counts one target, rule or metric that has differed for lasts milliseconds. Names stays sorted, and keeps only
+// the first namesMax.
 func (d *Difference) add(name string, lasts int64) {
 	d.Count++
 	d.For = max(d.For, time.Duration(lasts)*time.Millisecond)
@@ -98,7 +100,8 @@ type comparing struct {
 // unsharedOfJob has the targets of a job that only one of the two sources has.
 type unsharedOfJob struct{ ofCurrent, ofStandby []*target }
 
-// compareWith compares one standby with the current source. It does not modify the table.
+// compareWith compares one standby with the current source. It does not modify the table. The Comparison is for the
+// caller of Compare, and the overlap is the evidence with which Compare reviews whether the standby is a replica.
 func (t *Table) compareWith(standby sourceID, horizon int64) (Comparison, overlap) {
 	s := t.source(standby)
 	c := comparing{Table: t, standby: standby, horizon: horizon, failingFrom: forever, unshared: map[string]*unsharedOfJob{}}
@@ -126,7 +129,9 @@ func (t *Table) compareWith(standby sourceID, horizon int64) (Comparison, overla
 	return c.Comparison, c.overlap
 }
 
-// sortTarget compares a shared target immediately, and sets an unshared target aside for compareUnshared.
+// sortTarget compares a shared target immediately, and sets an unshared target aside for compareUnshared. A target that
+// the two sources scrape under different labels is counted once, as renamed. Along the way, it collects the fields of
+// c.overlap, which show whether the standby is a replica.
 func (c *comparing) sortTarget(g *target) {
 	ofCurrent := g.presenceOf(c.current)
 	ofStandby := g.presenceOf(c.standby)
@@ -166,7 +171,8 @@ func (c *comparing) sortTarget(g *target) {
 	}
 }
 
-// isScraping reports whether a source has a target at the horizon, whether or not its scrapes succeed.
+// isScraping reports whether a source has a target at the horizon, whether or not its scrapes succeed. It has the
+// target unless it has ended the target's `up`, or its next scrape is overdue by more than half an interval.
 func (c *comparing) isScraping(g *target, p presence) bool {
 	return !p.hasLeft && !holes.IsHole(c.horizon-p.took-p.newest(), max(g.interval(), p.lastDistance))
 }
@@ -211,7 +217,8 @@ func onlyUnknownTo(source sourceID, list []*target) (only *target) {
 	return only
 }
 
-// countLacks counts a target for the source that lacks it, if one does.
+// countLacks adds a target to StandbyLacks or CurrentLacks if that source has missed scrapes that the other source has;
+// see lackOf. It also sets IsSmaller if the standby has never had the target.
 func (c *comparing) countLacks(g *target) {
 	ofCurrent := g.presenceOf(c.current)
 	ofStandby := g.presenceOf(c.standby)
@@ -256,7 +263,8 @@ func (t *Table) sinceResumed(p presence) presence {
 
 // lackOf reports whether one source (own) has missed two consecutive scrapes of a target, while the other source has
 // both and still scrapes the target. A scrape is missed if it failed, or should have finished by the horizon. A deleted
-// pod does not count as lacking, although one server scrapes it a little longer.
+// pod does not count as lacking, although one server scrapes it a little longer. lasts is for how many milliseconds the
+// target has been lacking, up to now at most.
 func (g *target) lackOf(own, other presence, horizon, now int64) (lasts int64, isLacked bool) {
 	interval := g.interval()
 	if own.isUp() {

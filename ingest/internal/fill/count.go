@@ -11,6 +11,7 @@ import (
 // Each sample of a standby gets one standby.Outcome in the tally of its request. The rules give the reason why a sample
 // is not written. Whether the sample is covered depends on what the log contains, and this file determines that.
 
+// usualIntervalOf is like intervalOf, but returns a presumed interval instead of 0 if the real one is not known.
 func (t *Table) usualIntervalOf(r *row) int64 {
 	if !r.has(hasOwnTimes) {
 		return t.targetOf(r).interval()
@@ -29,7 +30,8 @@ func (t *Table) mayBeOfSlowJob(r *row) bool {
 }
 
 // outcomeOfDropped returns the outcome of a held sample that is not written. next is the current source's next sample,
-// or nil.
+// or nil. The outcome is used only for counting. Unless the servers' configurations explain the drop, a sample counts
+// as covered if its series has another sample nearby, whichever rule has dropped it.
 func (t *Table) outcomeOfDropped(r *row, h *held, why reason, next *wire.Reading) standby.Outcome {
 	interval := t.usualIntervalOf(r)
 	switch {
@@ -61,7 +63,9 @@ func (t *Table) outcomeOfDropped(r *row, h *held, why reason, next *wire.Reading
 	return standby.UnsafeFill
 }
 
-// outcomeOfPast returns the outcome of a sample for which isCovered is true.
+// outcomeOfPast returns the outcome under which to count a standby's sample for which isCovered is true: Covered if the
+// log has a sample near its time, TooLate if it would have fitted a hole, and TooOld if the table cannot tell. A row
+// shows only the newest sample and whether a hole preceded it, so for an older time the target's scrapes are checked.
 func (t *Table) outcomeOfPast(r *row, from sourceID, s wire.Sample) standby.Outcome {
 	interval := t.usualIntervalOf(r)
 	age := r.last - s.Time
@@ -98,7 +102,8 @@ func (t *Table) outcomeOfPast(r *row, from sourceID, s wire.Sample) standby.Outc
 	return standby.TooLate
 }
 
-// outcomeOfAlert returns the outcome of a replica's alert, which is never held.
+// outcomeOfAlert returns the outcome of a replica's alert, which is never held. The sample is covered if the log shows
+// the alert in the same state. Otherwise it counts as withheld.
 func (t *Table) outcomeOfAlert(r *row, s wire.Sample) standby.Outcome {
 	reach := cmp.Or(2*t.intervalOf(r), holes.PresumedInterval) // the current source's next result may be on its way
 	bothFire := r.isLive() && holes.Covers(s.Time-r.last, reach)
@@ -150,6 +155,8 @@ func (t *Table) countForStatus(r *row, o standby.Outcome) {
 // Withheld describes the samples that were recently withheld.
 func (t *Table) Withheld() Withheld { return t.withheld.last }
 
+// endWithheldPeriod summarizes the outcomes that were counted since the last run of Expire into the result of Withheld,
+// and resets the counts. If nothing was counted, the previous result stays.
 func (t *Table) endWithheldPeriod() {
 	var all, withheld uint64
 	w := Withheld{Reason: standby.RenamedTarget}

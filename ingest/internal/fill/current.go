@@ -10,7 +10,8 @@ import (
 // This file has the rules for one sample of the current source.
 
 // admitSample reports whether a sample of the current source stays in its request. Before that, it settles the held
-// samples that precede it in its series.
+// samples that precede it in its series. A sample that does not stay is either deduplicated or postponed. Body.GoesBack
+// marks the series that an application pushes out of order, whose older samples must be stored too.
 func (a *admission) admitSample(r *row, s *inspected) (isKept bool) {
 	if s.Time > a.body.Believed || s.Time <= never {
 		return true // its clock is wrong, and the storage will judge it
@@ -53,6 +54,8 @@ func (a *admission) followsCorrectedClock(r *row, at int64) bool {
 	return r.last-at > stepMax && max(at-a.body.NodeTime, a.body.NodeTime-at) <= skewMax
 }
 
+// admitWithoutScrape is admitSample for a sample that belongs to no known scrape, such as the result of a rule. No
+// verdict applies, so only the order of its series can exclude it.
 func (a *admission) admitWithoutScrape(r *row, g *target, s *inspected) (isKept bool) {
 	a.applyHeld(r, s.Time, &s.Reading, a)
 	// The first sample of a series may come before its `up`, and still counts towards the size of that scrape.
@@ -64,6 +67,9 @@ func (a *admission) admitWithoutScrape(r *row, g *target, s *inspected) (isKept 
 	return a.appendIfInOrder(r, g, s.Reading)
 }
 
+// admitOfScrape is admitSample for a sample of the scrape sc. It judges the scrape if it can, may postpone a sample
+// that reports a failure, and writes the fills that precede the sample. If the scrape is skipped, the sample is left
+// out only if another source's sample replaces it.
 func (a *admission) admitOfScrape(r *row, g *target, sc *scrape, s *inspected) (isKept bool) {
 	if sc.verdict == open {
 		a.judgeIfPossible(r, g, sc, s)
@@ -87,7 +93,8 @@ func (a *admission) admitOfScrape(r *row, g *target, sc *scrape, s *inspected) (
 	return a.appendIfInOrder(r, g, s.Reading)
 }
 
-// judgeIfPossible gives a scrape of the current source its verdict, if this sample is evidence enough for one.
+// judgeIfPossible gives a scrape of the current source its verdict, if this sample is evidence enough for one. While it
+// is unknown whether the scrape succeeded, only the standbys' scrapes before it can be judged.
 func (a *admission) judgeIfPossible(r *row, g *target, sc *scrape, s *inspected) {
 	switch {
 	case sc.state == unknown:
@@ -149,7 +156,8 @@ func (a *admission) settlesUpTo(r *row, g *target, sc *scrape, s *inspected) int
 }
 
 // endsHoleAsReport reports whether a sample ends a hole for which its series has held samples, without showing whether
-// its own scrape succeeded. This applies to reports and target info.
+// its own scrape succeeded. This applies to reports and target info. The held samples must be decided now, because they
+// would be out of order after this sample; see judgeBeforeReport.
 func (t *Table) endsHoleAsReport(r *row, own *scrape, s *inspected) bool {
 	if !r.has(isReport|isTargetInfo) || s.Kind != wire.Scraped || r.held == 0 {
 		return false
@@ -218,7 +226,9 @@ func (t *Table) mayHaveUnseenScrapes(r *row, own *scrape) bool {
 	return !t.knowsAllScrapes(g, last.time, t.evidenceSince(r, own))
 }
 
-// evidenceSince returns the time from which a series would have been in each scrape of its target, up to this one.
+// evidenceSince returns the time from which a series would have been in each scrape of its target, up to this one. The
+// series' shard sends in order, so it would have revealed any scrape after that time. It shows nothing about earlier
+// scrapes.
 func (t *Table) evidenceSince(r *row, own *scrape) int64 {
 	since := own.time
 	end := t.targetOf(r).find(r.lastBy, r.last)
@@ -233,7 +243,7 @@ func (t *Table) evidenceSince(r *row, own *scrape) int64 {
 }
 
 // knowsAllScrapes reports whether the current source's scrapes between two times leave no hole, and more than reports
-// have arrived for each of them.
+// have arrived for each of them. If so, no scrape of that period can still be waiting unseen in a late shard.
 func (t *Table) knowsAllScrapes(g *target, from, until int64) bool {
 	for at := from; at < until; {
 		next := g.after(at+1, isOf(t.current))
@@ -256,7 +266,8 @@ func (t *Table) hasSeriesAheadOfUp(g *target, own *scrape) bool {
 	return g.presenceOf(t.current).newest() == never && slices.ContainsFunc(g.scrapes[:g.search(own.time)], isUnplaced)
 }
 
-// judgeWithoutStandbys is judgeCurrent for a group that gets no fills at the moment.
+// judgeWithoutStandbys is judgeCurrent for a group that gets no fills at the moment. The scrape is taken, even a failed
+// one, unless an earlier fill or a scrape from before a switchover has replaced it.
 func (t *Table) judgeWithoutStandbys(g *target, sc *scrape) {
 	if t.isSuperseded(g, sc) {
 		sc.verdict = skipped

@@ -40,6 +40,40 @@
 //	compare.go   Compare: how a standby differs from the current source, for switchovers and problems
 //	memory.go    the memory limit; expire.go forgets old series
 //
+// # Terms
+//
+//   - group: the Prometheus servers whose samples are deduplicated against each other, usually an HA pair.
+//   - source: one sender in a group. The current source's samples are stored; the other sources are standbys.
+//   - switchover: a standby becomes the current source. The one that it replaces is the former source.
+//   - log: the Raft log of accepted samples, which are then sent to the storage. A batch is an entry with samples.
+//   - standby buffer: keeps the recent requests of standbys, in case their samples are needed.
+//   - shard: one of a sender's parallel remote_write queues. Each sends its own series, in order.
+//   - hole: a scrape is missing between two samples. A fill is a standby's sample that is written into a hole.
+//   - late batch: stores samples that are older than the log's newest sample of their series, so cannot be fills.
+//   - round: one scrape interval, in which each source scrapes a target once. Fill.Round has another meaning.
+//   - replica: a source that scrapes the same targets as another. An unrelated source shares none.
+//   - address: of a source, the IP address that identifies it if it has no name; of a series, its job and instance.
+//   - renamed target: one that the current source scrapes under other labels. An extra target is one it does not have.
+//   - sketch: a small sample of a target's metric names, used to recognize the target under other labels.
+//   - presence: when one source has scraped one target, according to `up`.
+//   - real scrape: one that a scraped series has confirmed. Until then, its time may be an exporter's own timestamp.
+//   - open scrape: one without a verdict. The size of a scrape is its scrape_samples_post_metric_relabeling.
+//   - live series: one that the log has, and that no stale marker (or just "marker") has ended.
+//   - last and seen: in a row, the times of the newest sample in the log, and of the newest sample of a standby.
+//   - covered: the log has a sample of the series so close to a standby's sample that the standby's is not needed.
+//   - withheld: not covered, but not stored either, because storing it could produce wrong data.
+//   - tally: counts the outcomes of a buffered request's samples, such as stored, covered or withheld.
+//   - clock (of the table): the newest sample time of the current source. Times are Unix milliseconds.
+//   - horizon: the sample time up to which the current source is assumed to have sent everything. A held sample is due
+//     once the horizon has passed the scrape that the current source should have for it.
+//   - guard (clock skew guard): how far the clocks of two sources may differ.
+//   - fall: a decrease of a counter. A target is disordered if its counters contradict the order of its timestamps.
+//   - believed: a timestamp that is not implausibly far in the future; see Body.Believed.
+//   - backlog: old samples that a source sends after an outage. They are older than the table if the table does not
+//     know what the log has for their time.
+//   - run (of a metric): a period in which the metric is sent without a long pause.
+//   - period (of Expire): the time between two runs of Expire, usually a minute. The idle counters count these.
+//
 // # Invariants
 //
 //   - FIL-1: a fill is newer than every sample of its series that the table has seen in the log. A sample of the current

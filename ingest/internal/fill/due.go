@@ -20,7 +20,8 @@ type heldOfTarget struct {
 	hasOwn         bool  // one is of the current source; see hasExpiredOwn
 }
 
-// countHeld counts a held sample for its target.
+// countHeld counts a held sample for its target. The target's summary lets Release skip the target while none of its
+// held samples can be due.
 func (t *Table) countHeld(g *target, h *held) {
 	rq := &t.held.requests[h.request]
 	if g.held.count == 0 {
@@ -61,7 +62,9 @@ func (h Horizon) dueUpTo(interval int64) int64 {
 
 func isTakenFill(sc *scrape) bool { return isTaken(sc) && sc.has(isFill) }
 
-// mayHaveDueSamplesOf reports whether the current source may be overdue for any held sample of a target.
+// mayHaveDueSamplesOf reports whether the current source may be overdue for any held sample of a target. If it returns
+// false, Release skips the target's series. Two kinds of samples may be due before the horizon reaches them: postponed
+// ones that have waited too long, and stale markers that a fill has overtaken.
 func (t *Table) mayHaveDueSamplesOf(g *target, horizon Horizon) bool {
 	if g.held.count == 0 {
 		return false
@@ -78,7 +81,8 @@ func (t *Table) mayHaveDueSamplesOf(g *target, horizon Horizon) bool {
 	return g.held.earliest <= horizon.dueUpTo(g.interval())
 }
 
-// mayHaveDueSamples reports whether the current source may be overdue for any held sample.
+// mayHaveDueSamples reports whether the current source may be overdue for any held sample. If it returns false, Release
+// can skip its pass over all rows.
 func (t *Table) mayHaveDueSamples(horizon Horizon) bool {
 	isOld := func(rq request) bool { return rq.holds > 0 && rq.scraped < horizon.Usual }
 	if !t.hasOldOwn() && !slices.ContainsFunc(t.held.requests, isOld) {
@@ -92,7 +96,9 @@ func (t *Table) mayHaveDueSamples(horizon Horizon) bool {
 	return false
 }
 
-// holdsUndelayed reports whether the table holds samples that need not wait for the current source.
+// holdsUndelayed reports whether the table holds samples that need not wait for the current source, because they come
+// from a source without a replica or from another address of the current source. Release must then visit all series
+// with held samples, whether or not they are due.
 func (t *Table) holdsUndelayed() bool {
 	return slices.ContainsFunc(t.held.requests, func(rq request) bool {
 		return rq.holds > 0 && (t.hasNoReplica(rq.source) || t.isAddressOfCurrent(rq.source))

@@ -30,7 +30,10 @@ func (t *Table) judgeEnd(r *row, h *held, sc *scrape, next *wire.Reading) end {
 	return t.judgeSkippedEndOfStandby(r, h, sc)
 }
 
-// endsByVerdict reports whether the verdicts on the target's scrapes confirm a held stale marker.
+// endsByVerdict reports whether the verdicts on the target's scrapes confirm a held stale marker, so that it must be
+// written. A standby's marker is confirmed if its scrape is taken, and a postponed marker if no standby has
+// contradicted it. If the log already shows the target as down, the marker is needed unless another marker ends the
+// series.
 func (t *Table) endsByVerdict(r *row, h *held, sc *scrape, next *wire.Reading) bool {
 	g := t.targetOf(r)
 	from := t.held.sourceOf(h)
@@ -73,7 +76,7 @@ func (t *Table) endsUnfollowed(g *target, h *held) bool {
 }
 
 // isGone reports whether the first good scrape in the log after a series' last sample is complete and does not contain
-// the series.
+// the series. The series has then ended and is not merely in a late shard, so there is no reason to wait for a retry.
 func (t *Table) isGone(r *row) bool {
 	if !r.isLive() || r.has(isUp|isReport) { // the size of a scrape does not count these
 		return false
@@ -107,7 +110,8 @@ func (t *Table) hasEnded(g *target, sc *scrape, h *held) bool {
 }
 
 // holdsOwnEnd reports whether a stale marker is held from the source that last wrote the series. It returns false if
-// that source is besides.
+// that source is besides. That source's marker is the better one to end the series, so a marker from the failed scrape
+// of besides is not needed.
 func (t *Table) holdsOwnEnd(r *row, besides sourceID) bool {
 	return r.lastBy != besides && t.held.contains(r, forever, func(h *held) bool {
 		return h.kind == wire.StaleMarker && t.held.sourceOf(h) == r.lastBy
@@ -115,7 +119,8 @@ func (t *Table) holdsOwnEnd(r *row, besides sourceID) bool {
 }
 
 // isOvertakenEnd reports whether a stale marker belongs to a filled scrape, or is from the current source and precedes
-// a filled scrape. A series that has ended gets no later sample that would apply the verdict.
+// a filled scrape. A series that has ended gets no later sample that would apply the verdict. So Release decides about
+// such a marker without waiting until it is due.
 func (t *Table) isOvertakenEnd(g *target, sc *scrape, h *held) bool {
 	if h.kind != wire.StaleMarker {
 		return false

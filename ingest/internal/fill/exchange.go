@@ -18,6 +18,8 @@ type occasion struct {
 	horizon   *Horizon      // set by Release, which alone can let a sample wait
 }
 
+// judgeOn returns the outcome of a held sample by the rules for the occasion: those of Release if it has a horizon, and
+// otherwise those that never let a sample wait.
 func (t *Table) judgeOn(on *occasion, r *row, h *held) outcome {
 	if on.horizon != nil {
 		return t.judgeAtHorizon(r, h, *on.horizon)
@@ -26,7 +28,9 @@ func (t *Table) judgeOn(on *occasion, r *row, h *held) outcome {
 }
 
 // settleOldest judges the oldest held sample of a series and applies the outcome. It reports whether the sample was
-// removed from the table. This is the only way in which a postponed sample of the current source is removed.
+// removed from the table. This is the only way in which a postponed sample of the current source is removed. If the
+// rules would drop a postponed sample, it is dropped only if a replacement is in the log or is written in the same
+// step. Otherwise it waits or is written.
 func (t *Table) settleOldest(r *row, on *occasion) (isRemoved bool) {
 	h := t.held.oldest(r)
 	o := t.judgeOn(on, r, h)
@@ -48,7 +52,8 @@ func (t *Table) settleOldest(r *row, on *occasion) (isRemoved bool) {
 	return true
 }
 
-// isReplacedInLog reports whether the log contains a postponed sample, or a replacement for it.
+// isReplacedInLog reports whether the log contains a postponed sample, or a replacement for it. If so, the postponed
+// sample can be dropped without a loss. next is the current source's next sample, or nil.
 func (t *Table) isReplacedInLog(r *row, h *held, next *wire.Reading) bool {
 	switch {
 	case h.time <= r.last:
@@ -78,7 +83,8 @@ func (t *Table) hasStandIn(r *row, s wire.Sample) bool {
 }
 
 // judgeUpToReplacement judges the standbys' samples that closely follow the oldest held sample, which is a postponed
-// one. It stops at the first sample that is not dropped. It returns ofPostponed, followed by their outcomes.
+// one. It stops at the first sample that is not dropped. It returns ofPostponed, followed by their outcomes. The last
+// outcome thus shows whether a standby's sample replaces the postponed one. The outcomes are not applied yet.
 func (t *Table) judgeUpToReplacement(r *row, ofPostponed outcome, on *occasion) []outcome {
 	own := t.held.oldest(r)
 	t.outcomes = append(t.outcomes[:0], ofPostponed)
@@ -104,7 +110,8 @@ func (t *Table) judgeUpToReplacement(r *row, ofPostponed outcome, on *occasion) 
 }
 
 // judgeUnreplaced decides about a postponed sample that has no replacement yet. The sample waits while a replacement
-// may still arrive, at most for as long as a shard may retry, and is then written.
+// may still arrive, at most for as long as a shard may retry, and is then written. hasCandidate means that a standby's
+// sample is held that may yet replace it.
 func (t *Table) judgeUnreplaced(r *row, h *held, hasCandidate bool, on *occasion) outcome {
 	if on.horizon == nil || !t.delayOf(r, h, *on.horizon).mayWait {
 		return write(isNotReplaced)
@@ -123,7 +130,7 @@ func (t *Table) mayLeaveOut(r *row, s wire.Sample) bool {
 }
 
 // recordExchange records that the fills of a series in this call must be written, because they replace a sample of the
-// current source.
+// current source. The caller may abandon other fills when it runs out of time.
 func (t *Table) recordExchange(r *row) {
 	if at, ok := t.lastFills[r]; ok {
 		t.fills[at].IsReplacement = true

@@ -39,6 +39,8 @@ var vacantRow = row{last: never, seen: never, idle: idleMax + 2}
 
 func (r *row) isVacant() bool { return r.idle == vacantRow.idle }
 
+// isExpired reports whether a series has had no sample for so many runs of Expire that its row may be removed. A series
+// that has ended expires sooner, and one with held samples never does.
 func (r *row) isExpired() bool {
 	switch {
 	case r.held != 0:
@@ -75,6 +77,8 @@ func (t *Table) ExpireAfter(passed time.Duration) (isDone bool) {
 	return e.phase == notBegun
 }
 
+// beginPeriod starts a run of Expire. It ages everything except the rows and targets, which later steps visit, and
+// resets what those steps collect for each target.
 func (t *Table) beginPeriod() {
 	t.wasFull = t.full
 	t.full = false
@@ -90,6 +94,8 @@ func (t *Table) beginPeriod() {
 	t.expiry = expiry{phase: ageing}
 }
 
+// ageRows ages the next rowsPerStep rows by the given number of ExpireIntervals, and reports whether all rows are done.
+// It also counts the expired rows, lets old falls of counters fade, and finds each target's oldest held sample.
 func (t *Table) ageRows(intervals uint8) (isDone bool) {
 	e := &t.expiry
 	for end := min(len(t.rows), e.next+rowsPerStep); e.next < end; e.next++ {
@@ -113,7 +119,8 @@ func (t *Table) ageRows(intervals uint8) (isDone bool) {
 	return e.next == len(t.rows)
 }
 
-// ageTargets follows ageRows, and chooses the next phase.
+// ageTargets follows ageRows. It forgets old scrapes, frees unused room for held samples, and chooses the next phase of
+// Expire. The rows are compacted only if more than a sixteenth have expired, or if some have and memory is short.
 func (t *Table) ageTargets() {
 	for i := range t.targets.list {
 		t.forgetOldScrapes(&t.targets.list[i], t.targets.list[i].oldestHeld)
@@ -130,6 +137,7 @@ func (t *Table) ageTargets() {
 	}
 }
 
+// continueCompaction does the next step of removing the expired rows.
 func (t *Table) continueCompaction() {
 	if isIndexed := t.continueIndex(rowsPerStep); !isIndexed { // rows can move only within one index
 		return
@@ -139,7 +147,9 @@ func (t *Table) continueCompaction() {
 	}
 }
 
-// compactRows removes expired rows, and moves the others up, so that they keep their order.
+// compactRows removes expired rows, and moves the others up, so that they keep their order. Each call handles
+// rowsPerStep rows. The log still has the samples of a removed series, so unknownUpTo is raised to keep older samples
+// from being filled if the series returns.
 func (t *Table) compactRows() (isDone bool) {
 	e := &t.expiry
 	for end := min(len(t.rows), e.next+rowsPerStep); e.next < end; e.next++ {
@@ -161,6 +171,8 @@ func (t *Table) compactRows() (isDone bool) {
 	return e.next == len(t.rows)
 }
 
+// endCompaction removes the vacant rows at the end and the targets without series, and frees the spare capacity. Rows
+// have moved, so Release starts its pass again.
 func (t *Table) endCompaction() {
 	t.rows = t.rows[:t.expiry.kept]
 	t.sweepAt = 0

@@ -58,7 +58,7 @@ const (
 )
 
 // crossCheck uses the standbys' scrapes to check whether a target was really down when the current source failed to
-// scrape it.
+// scrape it. One standby that contradicts the failure is enough: the result is the strongest of any standby.
 func (t *Table) crossCheck(g *target, own *scrape) crossCheckResult {
 	if own.has(hasMarker) || t.isDisordered(g, own.time) { // it is too late, or no fill could replace the failure
 		return uncontradicted

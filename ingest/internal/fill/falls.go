@@ -41,7 +41,8 @@ func (g *target) judgeFall(from, to wire.Reading, usedReset int64) fall {
 	return fallByReset
 }
 
-// fallFromLog judges the step from the newest sample of a series in the log.
+// fallFromLog judges the step from the newest value of a series in the log to the sample s. It returns noFall unless
+// the series is a counter, s is lower, and the change of source could be the cause.
 func (t *Table) fallFromLog(r *row, s wire.Reading) fall {
 	if !r.has(isCounter) || s.Kind != wire.Scraped || !isLower(s.Value, r.value) {
 		return noFall
@@ -75,7 +76,8 @@ func (t *Table) wouldFall(r *row, from sourceID, s wire.Reading) bool {
 }
 
 // risksFall reports whether a fill could make a counter fall, either from the previous sample to the fill, or from the
-// fill to the current source's next sample, if that has arrived.
+// fill to the current source's next sample, if that has arrived. Such a fill is dropped, because rate() would take the
+// fall for a reset. A fall that a reset of the target clearly explains is allowed.
 func (t *Table) risksFall(r *row, h *held, sc *scrape, next *wire.Reading) bool {
 	if t.held.sourceOf(h) != r.lastBy && t.fallFromLog(r, h.reading()) > fallByReset {
 		return true

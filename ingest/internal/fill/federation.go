@@ -12,13 +12,17 @@ import "slices"
 // federatingMax bounds the targets that are remembered as federating. Only their intervals matter.
 const federatingMax = 16
 
+// mayFederate reports whether a target looks like a /federate endpoint: some source scrapes it successfully, but no
+// recent sample has the timestamp of its scrapes, because federated samples keep their original timestamps.
 func (g *target) mayFederate() bool {
 	hasSamples := g.fullness.now.samples > 0 || g.fullness.before.samples > 0
 	return !hasSamples && slices.ContainsFunc(g.sources, presence.isUp)
 }
 
 // recordFederation updates what is known about federation from a scrape of the target at position. It is called when
-// the scrape's first sample or its `up` arrives.
+// the scrape's first sample or its `up` arrives. If two sources have had a scrape of the target with the same
+// timestamp, and some federating target has an interval that would skip scrapes, the target is marked as thinned. Its
+// interval then counts as 1.5 times as long, so that a skipped scrape is not a hole.
 func (ts *targets) recordFederation(position uint32, sc *scrape) {
 	g := &ts.list[position]
 	if g.mayFederate() && !slices.Contains(ts.federating, position) {
@@ -36,7 +40,8 @@ func (ts *targets) recordFederation(position uint32, sc *scrape) {
 	})
 }
 
-// mayThin reports whether a target may federate another one, and leave out some of its scrapes.
+// mayThin reports whether a target may federate another one, and leave out some of its scrapes. That happens if g's
+// interval is between one and two intervals of the federated target, and is assumed while g's interval is unknown.
 func (g *target) mayThin(federated *target) bool {
 	own, other := g.step.measured(), federated.step.measured()
 	return g.mayFederate() && (own == 0 || own > other+other/16 && own < 2*other)

@@ -90,7 +90,9 @@ func (t *Table) Hold(b Body, source string, item *standby.Item, age time.Duratio
 	return hasLate
 }
 
-// holdRequest returns the outcomes of the samples that it does not hold.
+// holdRequest passes each sample of a request from a source that is not current to holdSample, and returns the outcomes
+// of the samples that it does not hold. It keeps one extra hold on the request while it runs, so that the request's
+// entry is not reused before the end.
 func (t *Table) holdRequest(b Body, of request) (settled standby.Outcomes) {
 	from := of.source
 	newest, isBelieved := b.Reached()
@@ -143,7 +145,9 @@ func (t *Table) holdRequest(b Body, of request) (settled standby.Outcomes) {
 	return settled
 }
 
-// holdSample holds a standby's sample if it may be needed, and otherwise returns its outcome.
+// holdSample holds a standby's sample if it may be needed, and otherwise returns its outcome. The outcome is
+// meaningless if isHeld is true. Whatever the result, a new sample also counts as evidence about its scrape and its
+// source, unless it is a replica's alert.
 func (t *Table) holdSample(r *row, from sourceID, h held) (o standby.Outcome, isHeld bool) {
 	s := h.reading()
 	isAddress := t.hasAddresses && t.isAddressOfCurrent(from)
@@ -166,6 +170,9 @@ func (t *Table) holdSample(r *row, from sourceID, h held) (o standby.Outcome, is
 	return standby.TableFull, t.insertHeld(r, h)
 }
 
+// recordOfStandby learns from a standby's sample, whether or not it will be held: how complete its scrape is, whether
+// its source is a replica, whether the configurations differ, and what its value shows about resets and clocks. It then
+// makes the sample the row's newest one of a standby (seen).
 func (t *Table) recordOfStandby(r *row, from sourceID, s wire.Reading) {
 	sc := t.recordScrape(r, from, s)
 	// Counting a sample again that was counted on its way into the log would make a partial scrape look complete.
@@ -231,6 +238,7 @@ func (t *Table) isCovered(r *row, s wire.Sample) bool {
 	return g.step.isConfirmed() && holes.IsSameRound(s.Time-r.last, int64(g.step.usual))
 }
 
+// addRequest stores a request, in an unused position if there is one, and returns its position.
 func (h *heldSamples) addRequest(rq request) uint32 {
 	if last := len(h.unused) - 1; last >= 0 {
 		at := h.unused[last]
@@ -242,6 +250,7 @@ func (h *heldSamples) addRequest(rq request) uint32 {
 	return uint32(len(h.requests) - 1)
 }
 
+// releaseRequest gives up one hold on a request. After the last one, its position can be used again.
 func (h *heldSamples) releaseRequest(at uint32) {
 	rq := &h.requests[at]
 	rq.holds--
@@ -358,7 +367,8 @@ func (h *heldSamples) contains(r *row, upTo int64, fits func(*held) bool) bool {
 func (t *Table) ForgetHeld() { t.forgetHeld(t.current) }
 
 // forgetHeld implements ForgetHeld. It keeps the sample counts of the scrapes of the source logged, whose requests are
-// in the log and will not be passed again.
+// in the log and will not be passed again. It empties each series' ring and puts only the postponed samples back. An
+// extra hold keeps their requests alive in the meantime.
 func (t *Table) forgetHeld(logged sourceID) {
 	t.needsRereading = false
 	for i := 0; t.hasSeen && i < len(t.rows); i++ {

@@ -27,6 +27,8 @@ const (
 // for two steps of growth, because reinserting all rows is most of the cost of a new series.
 func (x *index) isTooSmallFor(rows int) bool { return 3*rows > 2*len(x.slots) }
 
+// firstProbe returns the slot at which the search for a hash starts. The multiplication maps the hash onto the slots
+// without a division.
 func firstProbe(slots []uint32, hash uint64) int {
 	at, _ := bits.Mul64(hash, uint64(len(slots)))
 	return int(at)
@@ -59,6 +61,8 @@ func (t *Table) lookUp(hash uint64) int {
 	return at
 }
 
+// lookUpIn returns the position of a series' row according to one list of slots, or -1. It reads a row only if the hash
+// bits in the slot match.
 func (t *Table) lookUpIn(slots []uint32, hash uint64) int {
 	if len(slots) == 0 {
 		return -1
@@ -72,6 +76,7 @@ func (t *Table) lookUpIn(slots []uint32, hash uint64) int {
 	return -1
 }
 
+// addToIndex puts the row at a position into the first empty slot for its hash. The index must have room.
 func (t *Table) addToIndex(at int) {
 	slots := t.index.slots
 	p := firstProbe(slots, t.rows[at].hash)
@@ -81,7 +86,8 @@ func (t *Table) addToIndex(at int) {
 	slots[p] = slotValue(slots, t.rows[at].hash, at)
 }
 
-// beginIndex starts a new index for the present capacity of the rows.
+// beginIndex starts a new index for the present capacity of the rows. It first completes an index that is still being
+// built, because only one old index is kept.
 func (t *Table) beginIndex() {
 	t.continueIndex(len(t.rows))
 	size := indexPerRow * cap(t.rows)

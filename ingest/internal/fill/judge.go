@@ -5,7 +5,8 @@ import "github.com/highlander-io/highlander/ingest/holes"
 // This file has the rules for scrapes. Each scrape gets one verdict, based on the times and durations of the scrapes
 // around it. So all its series get the same verdict, in whatever order their shards arrive.
 
-// judgeBefore gives a verdict to each scrape of a target before a time.
+// judgeBefore gives a verdict to each scrape of a target before a time. It goes from the oldest to the newest, because
+// each verdict depends on the earlier ones. It passes over scrapes that have a verdict or are not real.
 func (t *Table) judgeBefore(g *target, limit int64) {
 	for i := 0; i < len(g.scrapes) && g.scrapes[i].time < limit; i++ {
 		sc := &g.scrapes[i]
@@ -24,7 +25,9 @@ func (t *Table) judgeBefore(g *target, limit int64) {
 	}
 }
 
-// judgeScrape reports whether the log needs a scrape.
+// judgeScrape reports whether the log needs a scrape. A good scrape of the current source is needed unless another
+// source's has replaced it, and a failed one if the target was really down. A standby's scrape is considered only if
+// the log has no later one.
 func (t *Table) judgeScrape(g *target, sc *scrape) (isNeeded bool) {
 	if sc.source == t.current {
 		if sc.state == good {
@@ -42,7 +45,8 @@ func (t *Table) judgeScrape(g *target, sc *scrape) (isNeeded bool) {
 }
 
 // judgeStandby reports whether the log needs a standby's scrape. It also sets the scrape's flags that the rules for its
-// series need.
+// series need. A good scrape is needed if it is the best one to close a hole, and a failed one if the log would
+// otherwise miss the outage.
 func (t *Table) judgeStandby(g *target, sc *scrape) (isNeeded bool) {
 	if t.isAddressOfCurrent(sc.source) || sc.state == unknown {
 		return false
@@ -70,6 +74,8 @@ func (t *Table) judgeStandby(g *target, sc *scrape) (isNeeded bool) {
 	return t.needsFailureOfStandby(g, sc)
 }
 
+// take gives a scrape the verdict that its samples go into the log. asFill marks it as a standby's scrape that is
+// filled.
 func (t *Table) take(g *target, sc *scrape, asFill bool) {
 	sc.verdict = taken
 	if asFill {
@@ -80,7 +86,9 @@ func (t *Table) take(g *target, sc *scrape, asFill bool) {
 	}
 }
 
-// judgeCurrent gives a verdict to a scrape of the current source, if the evidence for one has come.
+// judgeCurrent gives a verdict to a scrape of the current source, if the evidence for one has come. A good scrape, or a
+// failure that no standby contradicts, is judged together with all scrapes before it. A contradicted failure is
+// skipped. While a standby's next scrape may still contradict a failure, the verdict stays open.
 func (t *Table) judgeCurrent(g *target, sc *scrape) {
 	if sc.verdict != open || sc.state == unknown {
 		return
@@ -116,7 +124,8 @@ func (t *Table) coveredUntil(g *target, sc *scrape) int64 {
 }
 
 // isSuperseded reports whether a scrape of the current source is replaced by a fill, or by a scrape from before a
-// switchover.
+// switchover. That is so if it began before a taken scrape of another source stopped covering the target (see
+// coveredUntil), or if a later scrape of its own source was filled while that source was a standby.
 func (t *Table) isSuperseded(g *target, own *scrape) bool {
 	if g.newestOfOthers < own.time-stepMax {
 		return false
@@ -138,7 +147,7 @@ func (t *Table) nextOfCurrent(g *target, at int64) int64 {
 }
 
 // fitsBetween reports whether a standby's scrape lies in a hole, and was read after the scrape before it and before the
-// next.
+// next. last is the good scrape in the log before sc, or nil. next is the time at which the hole ends, or forever.
 func (t *Table) fitsBetween(g *target, last, sc *scrape, next int64) bool {
 	interval := g.interval()
 	guard := t.Guard.Milliseconds()

@@ -26,6 +26,8 @@ func (m *Memory) Reserve(bytes int64) (hasRoom bool) {
 // Release gives back what Reserve has taken.
 func (m *Memory) Release(bytes int64) { m.used.Add(-bytes) }
 
+// take adds bytes to the used memory, unless that would exceed limit. Negative bytes give memory back, which always
+// succeeds.
 func (m *Memory) take(bytes, limit int64) (hasRoom bool) {
 	used := m.used.Add(bytes)
 	if bytes > 0 && used > limit {

@@ -55,7 +55,7 @@ const (
 	runPause = 2*holes.PresumedInterval + holes.PresumedInterval/2
 )
 
-// findMetric returns the position of a name, and adds it if it is new.
+// findMetric returns the position of a name, and adds it if it is new. It returns 0 if there is no room for a new name.
 func (t *Table) findMetric(name string) uint16 {
 	m := &t.metrics
 	name = name[:min(len(name), nameBytesMax)]
@@ -80,7 +80,9 @@ func (t *Table) findMetric(name string) uint16 {
 	return at
 }
 
-// traitsOfNew returns the traits of a new series of a metric.
+// traitsOfNew returns the traits of a new series of a metric. A colon in the name suggests a recording rule, unless
+// most series of the metric have turned out to be scraped. Each series that starts as a rule adds one vote to ruleLead,
+// which recordScraped may reverse.
 func (m *metric) traitsOfNew(described holes.Metric) holes.Traits {
 	traits := described.Traits()
 	if !traits.Has(holes.Rule) || !wire.IsRule(m.name) {
@@ -95,7 +97,8 @@ func (m *metric) traitsOfNew(described holes.Metric) holes.Traits {
 }
 
 // recordScraped records that a series has the times of its target's scrapes. It then does not count as a rule, whatever
-// its name.
+// its name. If it was counted as a rule, its votes in ofTargets and ruleLead are reversed, which changes each by two.
+// Once most series of the metric are scraped, the metric stops counting as a rule too.
 func (t *Table) recordScraped(r *row) {
 	r.flags = r.flags&^hasOwnTimes | isScraped
 	if !r.has(isRule) {
@@ -123,6 +126,8 @@ func (t *Table) ScrapedWithColon() map[string]bool {
 	return names
 }
 
+// recordMetricOfCurrent extends the run in which the current source sends the sample's metric. A new run begins after a
+// long pause, or after a stale marker of a rule. Compare uses the runs to find a standby with an older configuration.
 func (t *Table) recordMetricOfCurrent(r *row, s wire.Sample) {
 	m := &t.metrics.list[r.metric]
 	switch {
@@ -139,6 +144,7 @@ func (t *Table) recordMetricOfCurrent(r *row, s wire.Sample) {
 }
 
 // recordMetricOfStandby records a standby's sample of a rule, or of a series that the current source is not sending.
+// Compare uses this to find the rules that a standby lacks, and the metrics that only standbys still send.
 func (t *Table) recordMetricOfStandby(r *row, from sourceID, s wire.Sample) {
 	m := &t.metrics.list[r.metric]
 	if m.isRule {
@@ -174,14 +180,16 @@ func (m *metric) lackedRun(standby sourceID, now int64) (run fsm.Period, ok bool
 	return m.ofCurrent, goesOn && m.isRule && !m.standbys.has(standby)
 }
 
-// stoppedRun returns the run in which a standby has had a metric of shared targets, and the current source has not.
+// stoppedRun returns the run in which a standby has had a metric of shared targets, and the current source has not. ok
+// is false unless the run is still continuing at now.
 func (m *metric) stoppedRun(standby sourceID, now int64) (run fsm.Period, ok bool) {
 	run = m.onlyOfStandbys
 	goesOn := run.From > m.ofCurrent.To && now-run.To <= runPause
 	return run, goesOn && !m.isRule && m.standbys.has(standby)
 }
 
-// forgetRoles prepares a metric for a new current source.
+// forgetRoles prepares a metric for a new current source. The runs compare standbys with the former source, so they are
+// reset. The former source becomes a standby that is known to have the rules that it has sent.
 func (m *metric) forgetRoles(former sourceID) {
 	if m.isRule && m.ofCurrent != noPeriod {
 		m.standbys.add(former)
@@ -206,7 +214,8 @@ func (t *Table) ageMetrics() {
 // map to it.
 type nameSketch [16]uint16
 
-// addToSketch records that a series belongs to its target.
+// addToSketch adds the metric name of a series to its target's sketch, by which a renamed target is recognized. Series
+// that the server itself creates say nothing about the target, and are left out.
 func (t *Table) addToSketch(r *row) {
 	if r.has(isUp|isReport|isRule|isAlert) || r.metric == 0 {
 		return
@@ -218,6 +227,8 @@ func hashOfName(name string) uint32 {
 	return uint32(xxh3.HashString(name[:min(len(name), nameBytesMax)]))
 }
 
+// add adds a metric name by its hash. The lower bits choose the element, and the upper bits compete for its minimum.
+// The value is made odd, because 0 marks an empty element.
 func (s *nameSketch) add(hash uint32) {
 	place := &s[hash%uint32(len(s))]
 	if value := uint16(hash>>16) | 1; *place == 0 || value < *place {
@@ -225,7 +236,8 @@ func (s *nameSketch) add(hash uint32) {
 	}
 }
 
-// isMostlyLike reports whether about half of the names that either target has are in both.
+// isMostlyLike reports whether at least about half of the names that either target has are in both. The share of used
+// elements that are equal in the two sketches estimates that, as in MinHash.
 func (s *nameSketch) isMostlyLike(other *nameSketch) bool {
 	var used, same int
 	for i := range s {

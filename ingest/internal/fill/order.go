@@ -8,7 +8,7 @@ import (
 // This file keeps each series in order where the current source's samples meet those of another source.
 
 // appendIfInOrder reports whether a sample of the current source may follow the newest one of its series, and records
-// it if so.
+// it if so. It then drops the standbys' held samples that the new sample covers.
 func (a *admission) appendIfInOrder(r *row, g *target, s wire.Reading) (isKept bool) {
 	if r.lastBy == a.current && s.Time <= r.last {
 		if r.has(isFilled) { // the table has written it already, and another path or a retry brings it again
@@ -38,7 +38,8 @@ func (a *admission) appendIfInOrder(r *row, g *target, s wire.Reading) (isKept b
 }
 
 // conflictsWithOther reports whether a sample of the current source cannot follow another source's value, which a fill
-// or the source before a switchover has stored.
+// or the source before a switchover has stored. It cannot if it would be out of order, end the series twice, make a
+// counter fall, or be too close to the other source's scrape.
 func (t *Table) conflictsWithOther(r *row, g *target, s wire.Reading) bool {
 	switch {
 	case r.lastBy == t.current:
@@ -58,7 +59,8 @@ func (t *Table) conflictsWithOther(r *row, g *target, s wire.Reading) bool {
 	return last != nil && s.Time <= t.coveredUntil(g, last)
 }
 
-// countMissedScrapes counts the scrapes that the log lacks before a sample of `up`.
+// countMissedScrapes counts the scrapes that the log lacks before a sample of `up`. Neither the current source nor a
+// fill has supplied them; see MissedScrapes.
 func (t *Table) countMissedScrapes(up *row, g *target, s wire.Reading) {
 	if up.isLive() && g.step.isConfirmed() && s.Kind != wire.StaleMarker {
 		intervals := (s.Time - up.last + g.interval()/4) / g.interval()
@@ -80,7 +82,9 @@ func (a *admission) moveEarlierSamples(r *row) {
 	}
 }
 
-// recordLogged records the newest sample of a series in the log.
+// recordLogged records the newest sample of a series in the log. It also learns from the step to that sample: the
+// interval of a series with its own times, the fall of a counter, and whether there was a hole. A stale marker leaves
+// r.value unchanged, so that a counter can still be compared with its last real value.
 func (r *row) recordLogged(g *target, from sourceID, s wire.Reading) {
 	if s.Kind != wire.StaleMarker {
 		if from == r.lastBy && r.has(hasOwnTimes) && r.isLive() {
@@ -120,4 +124,6 @@ func (r *row) recordLoggedFall(g *target, from sourceID, s wire.Reading) {
 	}
 }
 
+// setStep sets the interval of a series with its own times from a distance in milliseconds. It is stored in tenths of a
+// second to fit into 16 bits.
 func (r *row) setStep(distance int64) { r.step = uint16(min(distance, stepMax) / 100) }

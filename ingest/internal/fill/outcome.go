@@ -88,7 +88,8 @@ func either(isNeeded bool, toWrite, toDrop reason) outcome {
 func (o outcome) isDecided() bool { return o.action != isUndecided }
 
 // settle applies an outcome to the oldest held sample of a series, and reports whether the sample was removed from the
-// table. a is the admission of the current source's next sample, or nil.
+// table. a is the admission of the current source's next sample, or nil. A sample that is written, or is turned into a
+// stale marker, is appended to t.fills.
 func (t *Table) settle(r *row, o outcome, a *admission) (isRemoved bool) {
 	if o.action == waits {
 		return false
@@ -116,7 +117,8 @@ func (t *Table) settle(r *row, o outcome, a *admission) (isRemoved bool) {
 	return true
 }
 
-// countOutcome counts a held sample for its request, if that is a buffered one.
+// countOutcome counts a held sample for its request, if that is a buffered one. Postponed samples of the current source
+// are in no buffer, and have no tally.
 func (t *Table) countOutcome(r *row, h *held, o outcome, a *admission) {
 	item := t.held.requests[h.request].item
 	if item == nil {
@@ -134,6 +136,8 @@ func (t *Table) countOutcome(r *row, h *held, o outcome, a *admission) {
 	t.countForStatus(r, counted)
 }
 
+// fillOldest appends the oldest held sample of a series to the fills, and records it as the series' newest sample in
+// the log. The caller must then remove it from the held samples.
 func (t *Table) fillOldest(r *row, why reason) {
 	h := t.held.oldest(r)
 	g := t.targetOf(r)
@@ -152,11 +156,15 @@ func (t *Table) fillOldest(r *row, why reason) {
 	r.flags |= isFilled | isMixed
 }
 
+// beginFills empties the list of fills at the start of Admit or Release, which reuse it.
 func (t *Table) beginFills() {
 	t.fills = t.fills[:0]
 	clear(t.lastFills)
 }
 
+// addFill appends the sample at time at to the fills. request is a position in t.held.requests, and series is an index
+// in that request's body. Each further fill of the same series gets the next Round, so that they are committed in
+// order.
 func (t *Table) addFill(r *row, request, series uint32, at int64) {
 	rq := &t.held.requests[request]
 	from := rq.source

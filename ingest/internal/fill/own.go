@@ -36,7 +36,8 @@ type ownSamples struct {
 func (t *Table) Postponed() []*Own { return slices.Clone(t.own.requests) }
 
 // Postpone holds the stale markers and `up` = 0 samples of a request that are not in the log. The request's source must
-// have been current when it sent the request.
+// have been current when it sent the request. This restores the postponed samples in a new table. If the source has
+// been replaced since, its samples are held like a standby's.
 func (t *Table) Postpone(b Body, of *Own) error {
 	if from := t.sourceID(of.Source); from != t.current {
 		own := &Own{Body: of.Body, Protocol: of.Protocol, Source: of.Source}
@@ -73,7 +74,9 @@ func (a *admission) ownRequest(series int32) uint32 {
 	return a.request
 }
 
-// copyOwn copies the series that ownRequest has recorded, before their samples are removed from the request.
+// copyOwn copies the series that ownRequest has recorded, before their samples are removed from the request. The table
+// keeps one copy, from which those samples are written. If any are postponed, a second copy is made for the log, where
+// the next leader can find them.
 func (a *admission) copyOwn() error {
 	if a.own == nil {
 		return nil
@@ -96,6 +99,7 @@ func (a *admission) copyOwn() error {
 	return nil
 }
 
+// keepOwn keeps a copied request of the current source, and charges its memory until freeOwn frees it.
 func (t *Table) keepOwn(own *Own) {
 	t.own.requests = append(t.own.requests, own)
 	t.chargeOwn(int64(len(own.Body)))

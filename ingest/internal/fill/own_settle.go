@@ -28,6 +28,9 @@ func (t *Table) settlePostponed() {
 	t.own.hasEvidence = false
 }
 
+// settleSeries writes or drops those held samples of a series that the verdicts on its postponed samples allow, and
+// records in p which scrape it waits for next. isDone reports whether the series can leave the list of postponed
+// series.
 func (t *Table) settleSeries(p *postponedSeries) (isDone bool) {
 	at := t.lookUp(p.hash)
 	if at < 0 {
@@ -42,7 +45,8 @@ func (t *Table) settleSeries(p *postponedSeries) (isDone bool) {
 }
 
 // judgePostponed returns the time before which the held samples of a series can be settled now, because a postponed one
-// has proved true. isDone reports that none waits for more evidence.
+// has proved true. isDone reports that none waits for more evidence. awaits is the scrape whose verdict is needed next,
+// or zero if that is not known.
 func (t *Table) judgePostponed(r *row) (upTo int64, awaits ownScrape, isDone bool) {
 	g := t.targetOf(r)
 	upTo = never
@@ -79,6 +83,8 @@ type undecidedScrapes struct {
 	lastResult bool
 }
 
+// contains reports whether a scrape cannot get a verdict yet, so that the series that wait for it need not be visited.
+// It caches the result of isUndecided.
 func (u *undecidedScrapes) contains(id ownScrape) bool {
 	if id == (ownScrape{}) {
 		return false
@@ -99,7 +105,8 @@ func (u *undecidedScrapes) contains(id ownScrape) bool {
 	return result
 }
 
-// isUndecided reports whether judgeCurrent would leave a scrape without a verdict.
+// isUndecided reports whether judgeCurrent would leave a scrape without a verdict. That is so while it is unknown
+// whether the scrape succeeded, and while a standby's next scrape may still contradict its failure.
 func (t *Table) isUndecided(id ownScrape) bool {
 	g := &t.targets.list[id.target]
 	sc := g.find(t.current, id.time)

@@ -12,6 +12,8 @@ import (
 // ownIdleMax is the limit for targets that are scraped at least once a minute.
 const ownIdleMax = 3
 
+// ageOwn counts a run of Expire for each request with postponed samples. If a request has waited too long and its
+// source is no longer current, it is made overdue, so that Release decides about its samples.
 func (t *Table) ageOwn() {
 	for i := range t.held.requests {
 		rq := &t.held.requests[i]
@@ -52,6 +54,9 @@ func (t *Table) ownIdleLimit(g *target) int {
 	return max(ownIdleMax, int(2*min(g.interval(), slowestInterval)/ExpireInterval.Milliseconds())+1)
 }
 
+// isSendingStandby reports whether p belongs to a standby that still has the target and is up to date: its newest
+// buffered sample is at most about one round, plus the usual delay, behind the current source. A round counts as at
+// least a minute here.
 func (t *Table) isSendingStandby(p presence) bool {
 	if p.source == t.current || p.source == 0 || p.hasLeft {
 		return false

@@ -37,6 +37,8 @@ func (t *Table) readAddress(b Body, i int) (at address) {
 	return at
 }
 
+// hashLabels is the second half of readLabels. It leaves the sorted hashes of t.labels in t.labelHashes, without the
+// metric name, empty labels and replica labels.
 func (t *Table) hashLabels(b Body) {
 	t.labelHashes = t.labelHashes[:0]
 	for _, l := range t.labels {
@@ -48,7 +50,9 @@ func (t *Table) hashLabels(b Body) {
 	slices.Sort(t.labelHashes)
 }
 
-// placeNew returns the target of a series that is new to the table, after readAddress. ok is false if there is no memory for one.
+// placeNew returns the target of a series that is new to the table, after readAddress. ok is false if there is no
+// memory for one. An `up` defines its target. Any other series joins the target with its job and instance whose labels
+// fit best, or else a target whose `up` has not arrived, which is added if necessary.
 func (t *Table) placeNew(b Body, i int, at address) (position uint32, ok bool) {
 	if b.Series[i].IsUp() {
 		t.hashLabels(b)
@@ -70,7 +74,9 @@ func (t *Table) placeNew(b Body, i int, at address) (position uint32, ok bool) {
 	return t.addTarget(at)
 }
 
-// targetOfUp returns the target that has exactly the labels that were read last, and adds it if it is new.
+// targetOfUp returns the target that has exactly the labels that were read last, and adds it if it is new. Those are
+// the labels of an `up` in t.labelHashes. Adding a target raises siblings in the other targets with the same job and
+// instance, which causes their series to be placed again. ok is false if there is no memory.
 func (t *Table) targetOfUp(at address) (position uint32, ok bool) {
 	siblings := t.targets.byAddress[at.hash]
 	for _, position := range siblings {
@@ -138,7 +144,8 @@ func countShared(a, b []uint64) (shared int) {
 	return shared
 }
 
-// placeAgain moves a known series to a target that has been added at its address, if its labels fit that one better.
+// placeAgain moves a known series to a target that has been added at its address, if its labels fit that one better. A
+// series whose timestamps have matched its present target moves only if it has all labels of the new one.
 func (t *Table) placeAgain(r *row, b Body, i int) {
 	r.siblings = t.targetOf(r).siblings
 	if r.has(isUp) {
@@ -163,7 +170,8 @@ func (r *row) seenMoment() moment   { return moment{r.seen, r.seenBy} }
 // is common for two to share a millisecond, and rare for three.
 type scrapedAt [2]uint32
 
-// recordMoment records that the `up` of a target has come.
+// recordMoment records that the `up` of a target has come. placeByTime uses this to find a target by the timestamp of a
+// sample. Only the first two targets of each moment are kept.
 func (ts *targets) recordMoment(position uint32, at moment) {
 	if ts.byMoment == nil {
 		ts.byMoment = make(map[moment]scrapedAt)

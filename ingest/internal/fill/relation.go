@@ -18,7 +18,9 @@ const (
 	extra                   // the current source does not have it
 )
 
-// relationOf returns the relation of a standby's target at a time.
+// relationOf returns the relation of a standby's target at a time. The target is renamed if the standby is a replica
+// and the current source scrapes the target under other labels. It is extra if the current source did not have it yet
+// or has dropped it. When in doubt, it is shared.
 func (t *Table) relationOf(g *target, standby sourceID, at int64) relation {
 	own := g.presenceOf(t.current)
 	switch {
@@ -106,6 +108,8 @@ func (t *Table) judgeByRelation(r *row, h *held, next *wire.Reading) outcome {
 }
 
 // whyCurrentHasNot returns the difference between the servers' configurations that explains a held sample, or noReason.
+// It mostly reads the flags that judgeStandby has set on the sample's scrape. next is the current source's next sample,
+// or nil.
 func (t *Table) whyCurrentHasNot(r *row, h *held, next *wire.Reading) reason {
 	g := t.targetOf(r)
 	from := t.held.sourceOf(h)
@@ -132,7 +136,8 @@ func (t *Table) whyCurrentHasNot(r *row, h *held, next *wire.Reading) reason {
 }
 
 // isLeftOutAround reports whether the current source's scrapes just before and after the given time are complete and do
-// not contain the series.
+// not contain the series. If so, the current source has not missed the series but does not have it, for example because
+// relabelling drops it, and it must not be filled.
 func (t *Table) isLeftOutAround(r *row, at int64) bool {
 	g := t.targetOf(r)
 	isOwn := func(sc *scrape) bool { return sc.source == t.current && isTakenAndGood(sc) }
@@ -157,7 +162,9 @@ func (g *target) getsNoFillsAsBucket(r *row, at int64) bool {
 	return r.has(isBucket) && g.bucketsDiffer(at)
 }
 
-// recordOnlyOfStandby records a sample of a series that the current source has been seen to leave out.
+// recordOnlyOfStandby records a sample of a series that the current source has been seen to leave out. If the series is
+// a bucket, all buckets of its target get no fills around that time, because the table does not know which of them form
+// one histogram.
 func (t *Table) recordOnlyOfStandby(r *row, at int64) {
 	r.flags |= isOnlyOfStandby
 	if g := t.targetOf(r); r.has(isBucket) {

@@ -22,7 +22,8 @@ type Horizon struct {
 }
 
 // Release decides about the held samples for which the current source is overdue. If isDone is false, the caller should
-// write the fills, if there are any, and call again. The list is valid until the next call of the table.
+// write the fills, if there are any, and call again. The list is valid until the next call of the table. It sweeps over
+// the rows in limited steps, and sweepAt remembers where to continue.
 func (t *Table) Release(horizon Horizon) (fills []Fill, isDone bool) {
 	t.beginFills()
 	t.freeOwn()
@@ -60,6 +61,8 @@ type delay struct {
 	mayWait  bool // a shard may still retry
 }
 
+// delayOf returns how late the current source is with its counterpart of a held sample. The delay is measured from the
+// time at which the sample's request was scraped, because an exporter may set the sample's own timestamp.
 func (t *Table) delayOf(r *row, h *held, horizon Horizon) delay {
 	g := t.targetOf(r)
 	g.reviewUnknownInterval(t.clock)
@@ -146,7 +149,9 @@ func (t *Table) placeHeld(r *row, h *held) *scrape {
 	return sc
 }
 
-// lacksEvidence reports whether samples that affect the verdict on a scrape may still arrive.
+// lacksEvidence reports whether samples that affect the verdict on a scrape may still arrive. A scrape of the current
+// source waits until it is overdue by an interval, and until it is known whether it succeeded. A standby's scrape waits
+// for its missing shards, for the current source's first `up`, or for the standby's next scrape.
 func (t *Table) lacksEvidence(r *row, sc *scrape, d delay) bool {
 	if sc.source == t.current {
 		return d.overdue < d.interval || sc.state == unknown
@@ -155,7 +160,9 @@ func (t *Table) lacksEvidence(r *row, sc *scrape, d delay) bool {
 	return g.mayBecomeWhole(sc) || t.awaitsFirstUp(g, sc) || t.awaitsNextScrape(g, sc)
 }
 
-// judgeOverdue decides about a held sample that is due, after its scrape has been judged.
+// judgeOverdue decides about a held sample that is due, after its scrape has been judged. While a shard may still
+// retry, the sample can wait for the current source. Otherwise judgeHeld decides, except that a standby's stale marker
+// from a skipped scrape is written if nothing continues its series.
 func (t *Table) judgeOverdue(r *row, h *held, sc *scrape, d delay) outcome {
 	mayWait := d.mayWait && !t.isGone(r)
 	isOfCurrent := sc.source == t.current
@@ -180,7 +187,8 @@ func (t *Table) judgeOverdue(r *row, h *held, sc *scrape, d delay) outcome {
 	return write(endsSeries)
 }
 
-// awaitsFirstUp reports whether the current source has sent series of a target around a scrape, but no `up` yet.
+// awaitsFirstUp reports whether the current source has sent series of a target around a scrape, but no `up` yet. The
+// current source may then have this round in a shard that is late, so the standby's scrape must not be filled yet.
 func (t *Table) awaitsFirstUp(g *target, sc *scrape) bool {
 	return g.presenceOf(t.current).newest() == never && g.newestOwn >= sc.time-g.interval() && g.before(sc.time, isTaken) == nil
 }
@@ -277,7 +285,7 @@ func (t *Table) isTargetLacked(r *row, h *held) bool {
 }
 
 // isLongExtra reports whether only standbys have a target at the given time, and the current source does not start
-// scraping it in that round.
+// scraping it in that round. The target is then not merely a new one that the standby has discovered first.
 func (t *Table) isLongExtra(g *target, standby sourceID, at int64) bool {
 	own := g.presenceOf(t.current)
 	return t.relationOf(g, standby, at) == extra && (own.first <= at || holes.IsHole(own.first-at, g.interval()))

@@ -12,7 +12,8 @@ const (
 	FromFill
 )
 
-// Replay updates the table with a batch that is already in the log.
+// Replay updates the table with a batch that is already in the log. This is how a new table learns what Admit and
+// Release would have recorded: the newest sample of each series, and which scrapes are taken. It makes no fills.
 func (t *Table) Replay(b Body, source string, origin Origin) {
 	from := t.sourceID(source)
 	if newest, isBelieved := b.Reached(); isBelieved && !t.hasReplayed && b.Counts.Samples() > 0 {

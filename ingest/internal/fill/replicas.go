@@ -47,6 +47,7 @@ func (ss *sourceList) SetHadReplicas(had bool) { ss.hadReplicas = had }
 // HasReplicas reports whether the table has found two sources to be replicas, and not addresses of one server.
 func (ss *sourceList) HasReplicas() bool { return ss.replicaSets < len(ss.sources) && !ss.hasAddresses }
 
+// usualRound returns the source's shortest scrape interval in milliseconds, or 30 s if that is not known yet.
 func (s *source) usualRound() int64 { return cmp.Or(s.round, holes.PresumedInterval/2) }
 
 // areKnownUnrelated reports whether two sources have been compared for long enough, and share nothing. A target that
@@ -72,6 +73,7 @@ func (t *Table) joinIfShared(r *row, from sourceID) {
 	}
 }
 
+// join records that two sources are replicas, by merging their replica sets.
 func (ss *sourceList) join(a, b sourceID) {
 	if a == 0 || b == 0 || ss.source(a).replicaSet == ss.source(b).replicaSet {
 		return
@@ -86,7 +88,8 @@ func (ss *sourceList) join(a, b sourceID) {
 	ss.replicaSets--
 }
 
-// isReplica reports whether a source has been seen to overlap with the current one.
+// isReplica reports whether a source has been seen to overlap with the current one. The overlap may be through a third
+// source. If the table has no current source, every source counts as a replica.
 func (ss *sourceList) isReplica(id sourceID) bool {
 	return ss.current == 0 || ss.source(id).replicaSet == ss.source(ss.current).replicaSet
 }
@@ -109,6 +112,7 @@ func (ss *sourceList) evidenceOf(id sourceID) evidence {
 	return evidence{isComplete: isCompared && (s.isReviewed || !ss.mayBeFormerReplica(id, s.ups)), ups: s.ups}
 }
 
+// roleOf returns how a standby relates to the current source, by what the table has seen so far.
 func (ss *sourceList) roleOf(id sourceID) Role {
 	switch {
 	case ss.isAddressOfCurrent(id):
@@ -124,7 +128,9 @@ func (ss *sourceList) roleOf(id sourceID) Role {
 // startMax is how long a server may take from its first rule to its first scrape.
 const startMax = 5 * 60_000
 
-// mayBeStarting reports whether a source may be a replica that has evaluated rules, but has not scraped yet.
+// mayBeStarting reports whether a source may be a replica that has evaluated rules, but has not scraped yet. It has
+// shared no target only because it has sent no `up`, so its rules and alerts wait, for at most startMax, instead of
+// being stored as those of an unrelated source.
 func (ss *sourceList) mayBeStarting(id sourceID) bool {
 	s := ss.source(id)
 	if ss.isReplica(id) || s.newestUp != never {
@@ -146,7 +152,9 @@ type overlap struct {
 // overlapMemory is how long two sources remain replicas while both scrape successfully but have no target in common.
 const overlapMemory = 3 * 60_000
 
-// reviewRenamed recognizes a replica that shares no series because all of its targets have other labels.
+// reviewRenamed recognizes a replica that shares no series because all of its targets have other labels. A standby that
+// may have been a replica before becomes one if more than half of its targets are renamed versions of the current
+// source's. Such a standby cannot be found unrelated until this check has run after it caught up (isReviewed).
 func (ss *sourceList) reviewRenamed(id sourceID, o overlap) {
 	s := ss.source(id)
 	if ss.isReplica(id) || ss.isUnrelated(id) {

@@ -198,7 +198,9 @@ func (t *Table) recordScrape(r *row, from sourceID, s wire.Reading) *scrape {
 	return sc
 }
 
-// recordSample records what a sample says about the scrape to which it belongs.
+// recordSample records what a sample says about the scrape to which it belongs. That is whether the scrape succeeded,
+// how long it took, or how many samples it has. If the scrape's state changes, its postponed samples are examined
+// again.
 func (t *Table) recordSample(g *target, sc *scrape, r *row, from sourceID, s wire.Reading) {
 	before := sc.state
 	sc.idle = 0
@@ -248,8 +250,8 @@ func toInt32(v, most float64) int32 {
 	return 0
 }
 
-// classify finds out whether a series has the times of its target's scrapes, or times of its own. sc is the scrape at the
-// time of its next sample, or nil.
+// classify finds out whether a series has the times of its target's scrapes, or times of its own. sc is the scrape at
+// the time of its next sample, or nil. It sets isScraped or hasOwnTimes, or neither while it is too early to tell.
 func (t *Table) classify(r *row, from sourceID, sc *scrape, at int64) {
 	g := t.targetOf(r)
 	if r.has(isAlert) {
@@ -290,13 +292,17 @@ func (g *target) sharesTimesWith(r *row, sc *scrape, at int64) bool {
 	return logged && seen && r.last != r.seen
 }
 
-// isUpBehind reports whether a target is scraped, and a source has not sent its `up` for a time yet.
+// isUpBehind reports whether a target is scraped, and a source has not sent its `up` for a time yet. A sample at that
+// time may then belong to a scrape that the table does not know yet, so it does not show that its series has its own
+// times.
 func (g *target) isUpBehind(source sourceID, at int64) bool {
 	p := g.presenceOf(source)
 	return g.hasScrapes() && !p.hasLeft && holes.IsHole(at-p.newest(), g.interval())
 }
 
-// reopen prepares the scrapes for a new current source. That source's skipped scrapes may be needed now.
+// reopen prepares the scrapes for a new current source. That source's skipped scrapes may be needed now. Scrapes of
+// other sources that are at least partly in the log count as taken, and the flags that compared a scrape with the
+// former source are cleared.
 func (g *target) reopen(current sourceID) {
 	g.newestOfOthers = never
 	for i := range g.scrapes {
@@ -325,7 +331,9 @@ func (g *target) mayHaveLeftBuffer(sc *scrape) bool {
 }
 
 // forgetOldScrapes forgets the scrapes that have had no sample for a minute or two, if both the log and the target's
-// oldest held sample are several scrapes ahead of them.
+// oldest held sample are several scrapes ahead of them. It is called once per run of Expire, and also ages what the
+// target knows about its sources and its fullest scrapes. If a forgotten scrape was evidence that the target is
+// disordered, disorderedAt keeps that evidence.
 func (t *Table) forgetOldScrapes(g *target, oldestHeld int64) {
 	for i := range g.sources {
 		p := &g.sources[i]

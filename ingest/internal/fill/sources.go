@@ -78,6 +78,7 @@ const sourcesMax = int(someSource) - 1
 // HasRoomForSources reports whether the table still has IDs for many more sources.
 func (ss *sourceList) HasRoomForSources() bool { return len(ss.sources) < sourcesMax*3/4 }
 
+// newReplicaSet counts a new replica set, and returns a number that no other set has had.
 func (ss *sourceList) newReplicaSet() int {
 	ss.replicaSets++
 	ss.lastReplicaSet++
@@ -101,7 +102,9 @@ func (t *Table) recordRequest(from sourceID, newest, heard int64) {
 	s.newest = max(s.newest, newest)
 }
 
-// recordSourceUp records what a sample of `up` says about its source, before the target records it.
+// recordSourceUp records what a sample of `up` says about its source, before the target records it. It updates when the
+// source resumed scraping, and its shortest interval. The source also becomes a replica of the other sources that have
+// scraped the target, unless the target has merely moved between unrelated sources.
 func (t *Table) recordSourceUp(g *target, from sourceID, at int64) {
 	if from == 0 {
 		return

@@ -30,6 +30,8 @@ const (
 	otherShift   = 4
 )
 
+// isConfirmed reports whether the same distance between scrapes has occurred twice in a row, so that the interval is
+// more than a guess.
 func (s step) isConfirmed() bool { return s.other&confirmedBit != 0 }
 
 // interval returns the time that a source usually takes from one scrape to the next, in milliseconds, or 0.
@@ -48,9 +50,12 @@ func (s step) measured() int64 {
 	return int64(min(s.usual, s.other>>otherShift))
 }
 
+// isAbout reports whether the distance d is within an eighth of usual.
 func isAbout(d, usual int32) bool { return max(d-usual, usual-d) <= usual/8 }
 
-// record learns from the distance between two samples of one source.
+// record learns from the distance between two samples of one source. Until the interval is confirmed, each distance
+// replaces it. After that, a different distance is kept in s.other with its number of repeats, and replaces the
+// interval only if it occurs several times in a row.
 func (s *step) record(distance int64) {
 	d := int32(min(distance, stepMax))
 	switch {

@@ -49,7 +49,8 @@ const (
 )
 
 // CompareSuccessor compares a request of the new source with the table. It reports whether any request so far has shown
-// that the source is a replica.
+// that the source is a replica. A series or target in common with another source shows that. A common rule or alert
+// does not, and is only noted.
 func (t *Table) CompareSuccessor(s *Successor, b Body) (isReplica bool) {
 	id := t.sourceID(s.source)
 	t.recordUpTimes(&s.ups, b)
@@ -76,6 +77,8 @@ func (t *Table) CompareSuccessor(s *Successor, b Body) (isReplica bool) {
 	return s.isShared
 }
 
+// recordTimes extends the period over which the new source has sent a series. The longest such period shows whether the
+// source has sent a whole round yet.
 func (s *Successor) recordTimes(hash uint64, c wire.Counts, isOfRule bool) {
 	p := fsm.Period{From: c.MinTime, To: c.MaxTime}
 	known, isKnown := s.times[hash]
@@ -91,7 +94,9 @@ func (s *Successor) recordTimes(hash uint64, c wire.Counts, isOfRule bool) {
 	}
 }
 
-// compareTargetOf looks among the other sources' targets for the target of a series that is not in the log.
+// compareTargetOf looks among the other sources' targets for the target of a series that is not in the log. An `up`
+// with the labels of such a target shows that the new source is a replica. For other series, it collects the metric
+// names in a sketch for each job and instance, which mayBeRenamed compares later.
 func (t *Table) compareTargetOf(s *Successor, id sourceID, b Body, i int) {
 	at := t.readAddress(b, i)
 	if b.Series[i].IsUp() { // a replica label that highlander does not remove changes the series, but not the target
@@ -117,7 +122,8 @@ func (g *target) isScrapedBesides(source sourceID) bool {
 	return slices.ContainsFunc(g.sources, func(p presence) bool { return p.source != source })
 }
 
-// JudgeSuccessor returns the verdict on what the table and the compared requests show so far.
+// JudgeSuccessor returns the verdict on what the table and the compared requests show so far. The verdict tells the
+// caller whether another source may have delivered the new source's backlog, which must then be cut off.
 func (t *Table) JudgeSuccessor(s *Successor) Succession {
 	id := t.sourceID(s.source)
 	former := t.sourceID(s.former)
@@ -162,7 +168,9 @@ func (t *Table) completeEvidence(e *evidence, s *Successor, id, former sourceID)
 	return hasFormerRound
 }
 
-// mayBeRenamed is findRenamed for a Successor. It is false for senders without names: any two sites have a localhost:9100.
+// mayBeRenamed reports whether the new source may scrape another source's target under other labels: both have the same
+// instance and mostly the same metric names. It is findRenamed for a Successor. It is false for senders without names,
+// because any two sites have a localhost:9100.
 func (t *Table) mayBeRenamed(s *Successor, id, former sourceID) bool {
 	if t.source(id).isUnnamed || t.source(former).isUnnamed {
 		return false

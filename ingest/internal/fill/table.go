@@ -33,7 +33,8 @@ type Body struct {
 	GoesBack map[uint64]bool
 }
 
-// Reached returns the sample time that the source of a request has reached.
+// Reached returns the sample time that the source of a request has reached. isBelieved is false if all its timestamps
+// are after b.Believed.
 func (b Body) Reached() (ms int64, isBelieved bool) {
 	ms, isBelieved = b.Counts.BelievedTime(b.Believed)
 	if b.Present != 0 {
@@ -42,6 +43,8 @@ func (b Body) Reached() (ms int64, isBelieved bool) {
 	return ms, isBelieved
 }
 
+// isTracked reports whether a series of a request needs a row: it is valid (it has no Reason to be rejected) and has
+// samples.
 func isTracked(s *wire.Series) bool { return s.Reason == "" && s.Counts.Samples() > 0 }
 
 // Holder is the request that has a held sample: a buffered one, or one of the current source.
@@ -221,7 +224,8 @@ func New(memory *Memory, current string, unknownUpTo int64) *Table {
 }
 
 // SetCurrent informs the table of a switchover. As after ForgetHeld, the caller must pass the standbys' buffered
-// requests to Hold again.
+// requests to Hold again. Everything that was known relative to the former source is reset. What the log contains is
+// kept.
 func (t *Table) SetCurrent(source string) {
 	former := t.current
 	t.current = t.sourceID(source)
@@ -341,6 +345,8 @@ func (t *Table) findTargets(b Body) {
 	}
 }
 
+// addRow adds the row for series i of a body, assigns it to a target, and returns its position, or -1 if there is no
+// memory. Each new row also moves a few rows into an index that is being rebuilt.
 func (t *Table) addRow(b Body, i int, hash uint64) int {
 	if len(t.rows) == cap(t.rows) {
 		hasRoom := grow(t, &t.rows, rowBytes)

@@ -111,6 +111,8 @@ var blankTarget = target{
 	bucketsDifferAt: never, renamedAt: never, split: split{time: never},
 }
 
+// add stores a target, in an unused position if there is one, indexes it by address and instance, and returns its
+// position.
 func (ts *targets) add(g target) uint32 {
 	if ts.byAddress == nil {
 		ts.byAddress = make(map[uint64][]uint32)
@@ -179,6 +181,8 @@ const slowAfter = holes.PresumedInterval + holes.PresumedInterval/8
 // hasScrapes reports whether the group has the metric `up` of the target.
 func (g *target) hasScrapes() bool { return len(g.sources) > 0 }
 
+// presenceOf returns when a source has scraped the target. For a source that has never had the target, first is forever
+// and the other times are never.
 func (g *target) presenceOf(source sourceID) presence {
 	for _, p := range g.sources {
 		if p.source == source {
@@ -188,6 +192,7 @@ func (g *target) presenceOf(source sourceID) presence {
 	return presence{source: source, first: forever, scraped: never, good: never, since: never, failed: never}
 }
 
+// changePresence returns a source's presence for modification, and adds it if it is new.
 func (g *target) changePresence(source sourceID) *presence {
 	i := slices.IndexFunc(g.sources, func(p presence) bool { return p.source == source })
 	if i < 0 {
@@ -197,7 +202,9 @@ func (g *target) changePresence(source sourceID) *presence {
 	return &g.sources[i]
 }
 
-// recordUp records a sample of the metric `up`. While the current source has the target, it decides what the interval is.
+// recordUp updates a source's presence from a sample of `up`, and learns the target's interval from the distance to the
+// source's previous scrape. Once the interval is confirmed, a standby can change it only while the current source does
+// not have the target.
 func (g *target) recordUp(from, current sourceID, s wire.Sample) {
 	own := g.presenceOf(current)
 	currentHasIt := own.newest() != never && !own.hasLeft

@@ -12,13 +12,16 @@ import (
 // the others to late batches.
 
 // writesAlone reports whether a standby has shared nothing with another source so far, and the series' last sample in
-// the log, if any, is from that standby.
+// the log, if any, is from that standby. No other source can then replace the standby's samples of the series, so those
+// that are out of order are left to late batches.
 func (t *Table) writesAlone(r *row, from sourceID) bool {
 	isOwn := r.lastBy == from || r.last == never
 	return isOwn && !r.has(isOfCurrent) && !t.isReplica(from) && t.isAlone(from)
 }
 
-// holdOfUnrelated is holdSample for a series that its source writes alone.
+// holdOfUnrelated is holdSample for a series that its source writes alone. It holds a sample that is newer than the
+// log's last one. An older sample, or one that finds no room, is returned as NotJudged, which leaves it to a late
+// batch.
 func (t *Table) holdOfUnrelated(r *row, h held) (o standby.Outcome, isHeld bool) {
 	switch {
 	case h.time == r.last:
@@ -39,8 +42,9 @@ func (t *Table) RoleOf(source string) (role Role, hasNoReplica bool) {
 	return t.roleOf(id), t.hasNoReplica(id)
 }
 
-// LateBefore returns, for each series of a standby's request, the time before which only a late batch can store its samples.
-// A series that another source writes has no such time. isSettled is false while the table may still write a part of the request.
+// LateBefore returns, for each series of a standby's request, the time before which only a late batch can store its
+// samples. A series that another source writes has no such time. isSettled is false while the table may still write a
+// part of the request. For a series without such a time, before has math.MinInt64.
 func (t *Table) LateBefore(b Body, source string) (before []int64, isSettled bool) {
 	from := t.sourceID(source)
 	if from == 0 || !t.hasNoReplica(from) { // it may have become current since the caller checked

@@ -27,7 +27,9 @@ const (
 	skewMax = 60_000
 )
 
-// recordFall records that a counter has fallen in the log between two samples of the same source.
+// recordFall records that a counter has fallen in the log between two samples of the same source. A real counter falls
+// rarely and then by much, so small falls weigh more. Once the weights reach fallsMax, the series is treated as a
+// gauge.
 func (r *row) recordFall(from, to float64) {
 	r.falls++
 	if !holes.LooksLikeReset(from, to) || r.has(mayBeGauge) {
@@ -38,6 +40,8 @@ func (r *row) recordFall(from, to float64) {
 }
 
 // recordSeenFall records that a counter has fallen in the samples of any source, which may show that it is a gauge.
+// After a fall that does not look like a reset, the next few values are not used as evidence about clocks, and a
+// `…_count` or `…_sum` stops being a counter immediately.
 func (r *row) recordSeenFall(from, to float64) {
 	if !holes.ShowsGauge(from, to) {
 		return
@@ -95,6 +99,9 @@ type knownValue struct {
 	isEnded bool // the time is that of a stale marker, and the value is from before it
 }
 
+// knownValues returns the newest value in the log and the newest value of a standby. If the log's last sample is a
+// stale marker and the value before it is from another source, that source is not known any more, and someSource stands
+// for it.
 func (r *row) knownValues() [2]knownValue {
 	logged := knownValue{r.loggedMoment(), r.value, r.has(isEnded)}
 	if r.has(hasOthersValue) {
@@ -108,7 +115,8 @@ func encloses(outer, inner fsm.Period) bool { return outer.From <= inner.From &&
 // resetsMax is how many periods with a reset a target remembers. Each source sees the same reset in a different period.
 const resetsMax = 8
 
-// recordReset records that a counter of the target was reset between two times.
+// recordReset records that a counter of the target was reset between two times. Of two nested periods, only the
+// narrower one is kept. A scrape that seemed to have been read late is cleared if the reset explains its values.
 func (g *target) recordReset(from, until int64) {
 	seen := fsm.Period{From: from, To: until}
 	if slices.ContainsFunc(g.resets, func(p fsm.Period) bool { return encloses(seen, p) }) {
@@ -123,7 +131,8 @@ func (g *target) recordReset(from, until int64) {
 	}
 }
 
-// extendResets extends the periods of the resets that a scrape has shown to the end of that scrape.
+// extendResets extends the periods of the resets that a scrape has shown to the end of that scrape. A reset may be
+// recorded before the scrape's duration has arrived, and the values may have been read at any time during the scrape.
 func (g *target) extendResets(sc *scrape) {
 	for i := range g.resets {
 		if p := &g.resets[i]; p.To == sc.time {
@@ -145,8 +154,10 @@ func (g *target) resetFrom(from, until int64) (earliest int64) {
 
 func (g *target) wasReset(from, until int64) bool { return g.resetFrom(from, until) != forever }
 
-// recordReadAfter records that a scrape has a higher value than another source had at a later time. So it was read after
-// that time: the target responded slowly, or a clock is wrong.
+// recordReadAfter records that a scrape has a higher value than another source had at a later time. So it was read
+// after that time: the target responded slowly, or a clock is wrong. at is the time of source's scrape, and later is
+// the time of the other source's lower value. A delay of more than an interval can only come from a clock, which is
+// then remembered for the whole table.
 func (t *Table) recordReadAfter(g *target, source sourceID, at, later int64) {
 	sc := g.find(source, at)
 	if sc == nil || !sc.has(isReal) || g.wasReset(at, later) {
@@ -164,7 +175,9 @@ func (t *Table) recordReadAfter(g *target, source sourceID, at, later int64) {
 	}
 }
 
-// isReadLate reports whether a scrape was read later than its time, its duration and the guard explain.
+// isReadLate reports whether a scrape was read later than its time, its duration and the guard explain. sc.late is how
+// long after its timestamp the scrape must have been read, judging by other sources' counter values. Two such scrapes
+// make a target disordered.
 func (t *Table) isReadLate(g *target, sc *scrape) bool {
 	guard := t.Guard.Milliseconds()
 	switch {
@@ -182,7 +195,8 @@ func (t *Table) isReadLate(g *target, sc *scrape) bool {
 }
 
 // isDisordered reports whether the counters of a target have contradicted their timestamps shortly before a time. Then
-// the clocks differ, or each source scrapes something different under the same name.
+// the clocks differ, or each source scrapes something different under the same name. Such a target gets no fills,
+// because they could make its counters fall.
 func (t *Table) isDisordered(g *target, at int64) bool {
 	return g.disorderedAt > at-disorderMemory || t.isReadLateTwice(g, at, func(*scrape) bool { return true })
 }

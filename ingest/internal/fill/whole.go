@@ -20,6 +20,7 @@ type fullest struct {
 	hasSize bool
 }
 
+// add merges another scrape into f, keeping the most samples and the smallest shortfall against the reported size.
 func (f *fullest) add(other fullest) {
 	if other.hasSize && (!f.hasSize || other.lack < f.lack) {
 		f.lack = other.lack
@@ -28,10 +29,13 @@ func (f *fullest) add(other fullest) {
 	f.samples = max(f.samples, other.samples)
 }
 
+// record includes the samples that have arrived of a scrape in the record of the present period.
 func (f *fullness) record(sc *scrape) {
 	f.now.add(fullest{sc.samples, max(0, sc.size-sc.samples), sc.has(hasSize) && sc.size > 0})
 }
 
+// endPeriod starts a new period. A period without scrapes does not replace the previous one, so a slow target keeps its
+// reference.
 func (f *fullness) endPeriod() {
 	if f.now != (fullest{}) {
 		f.before = f.now
@@ -39,7 +43,9 @@ func (f *fullness) endPeriod() {
 	}
 }
 
-// isShort reports whether any source has recently had a fuller scrape of the target.
+// isShort reports whether any source has recently had a fuller scrape of the target. If scrapes report their size, it
+// compares how far they fall short of that size, and otherwise their numbers of samples. A short scrape may still be
+// waiting for a shard.
 func (g *target) isShort(sc *scrape) bool {
 	all := g.fullness.before
 	all.add(g.fullness.now)
@@ -146,6 +152,8 @@ type neighbours struct {
 	liveSeries   int32 // series of the earlier ones that have had no stale marker
 }
 
+// neighboursOf summarizes the good scrapes around sc, at most neighboursMax on each side. isAsFullAsOthers uses them to
+// estimate how many samples sc should have.
 func (g *target) neighboursOf(sc *scrape) (n neighbours) {
 	at := g.search(sc.time)
 	for i := max(0, at-neighboursMax); i < min(len(g.scrapes), at+neighboursMax); i++ {
@@ -172,7 +180,8 @@ func (g *target) neighboursOf(sc *scrape) (n neighbours) {
 	return n
 }
 
-// mayBecomeWhole reports whether a shard may still deliver the rest of a standby's scrape. Each shard sends in order.
+// mayBecomeWhole reports whether a shard may still deliver the rest of a standby's scrape. Each shard sends in order,
+// so once a later scrape of that source is whole, the rest is lost.
 func (g *target) mayBecomeWhole(sc *scrape) bool {
 	isLater := func(other *scrape) bool { return other.source == sc.source && other.state == good && g.isWhole(other) }
 	return sc.state != failed && !g.isWhole(sc) && g.after(sc.time+1, isLater) == nil
