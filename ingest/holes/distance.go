@@ -31,5 +31,5 @@ func Covers(distance, interval int64) bool { return max(distance, -distance) <= 
 func DistanceToNext(interval int64) int64 { return interval * 4 / 10 }
 
 // HasRoom reports whether a sample is far enough from its neighbours when both are known. before and after are the
-// distances to them.
+// distances to them. Each must be at least 0.45 intervals.
 func HasRoom(before, after, interval int64) bool { return 20*min(before, after) >= 9*interval }

@@ -55,7 +55,8 @@ func Describe(series *wire.Series, labels []wire.Label) (m Metric, a Address) {
 	return m, a
 }
 
-// Traits returns what is known about a series before any of its samples is seen.
+// Traits returns what is known about a series before any of its samples is seen. A name with a colon is taken for a
+// recording rule.
 func (m Metric) Traits() Traits {
 	if !wire.IsRule(m.Name) || strings.HasPrefix(m.Name, "scrape_") {
 		return m.TraitsIfScraped()
