@@ -29,7 +29,9 @@ func (c *Closer) canKeepGapOpen(s *series) bool {
 	return s.is(holes.Up) || !c.hasUp
 }
 
-// recordOutcome updates the scraped and the lacking periods after sample r was judged with the result why.
+// recordOutcome updates the scraped and the lacking periods, from which Closed is computed, after sample r was judged
+// with the result why. A sample that is stored or not needed ends the time in which its series was missing. Any other
+// objection lets that time continue.
 func (c *Closer) recordOutcome(s *series, r wire.Reading, why objection) {
 	if !c.canKeepGapOpen(s) {
 		return
@@ -61,7 +63,8 @@ func (c *Closer) recordMissingPeriod(s *series, until int64) {
 }
 
 // findOwnTargets returns the targets that only the current source can scrape. If each server scrapes itself under its
-// host name, each has exactly one target in that job that the other server does not have.
+// host name, each has exactly one target in that job that the other server does not have. No standby can supply such a
+// target, so it does not keep the gap open.
 func (c *Closer) findOwnTargets() map[*target]bool {
 	onlyLogged := map[uint64][]*target{}
 	onlyOfStandby := map[uint64]int{}
@@ -97,7 +100,8 @@ type periodSet struct {
 	joined int // the length of the list when it was last joined
 }
 
-// add adds a period. Periods that are at most distance apart may be merged.
+// add adds a period. Periods that are at most distance apart may be merged. The list is merged only when it has about
+// doubled, which keeps the cost per period low.
 func (set *periodSet) add(p fsm.Period, distance int64) {
 	set.list = append(set.list, p)
 	if len(set.list) > 2*set.joined+256 {

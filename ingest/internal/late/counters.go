@@ -18,6 +18,9 @@ type counterValues struct {
 
 var noValues = counterValues{first: math.NaN(), last: math.NaN(), firstFall: never, lastFall: never}
 
+// surveyCounter adds the standby's next sample of a counter to s.values, from which wouldDecrease later tells resets
+// from falls that a change of server would cause. If the value decreases without a reset, the series is a gauge and is
+// no longer checked. interval is the group's interval.
 func (s *series) surveyCounter(r wire.Reading, interval int64) {
 	v := &s.values
 	if holes.ShowsGauge(v.last, r.Value) {

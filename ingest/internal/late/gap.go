@@ -56,6 +56,8 @@ func NewCloser(gap *fsm.GapRecord, budget Budget) *Closer {
 }
 
 // WantsLogged reports whether a batch with these counts must be passed to AddLogged. It must be called in log order.
+// The batches within stepMax of either edge of the gap are needed, to find the nearest samples of every series. The
+// first batch that reaches the end of the gap sets c.resumed.
 func (c *Closer) WantsLogged(counts wire.Counts) bool {
 	if counts.Samples() == 0 || counts.MaxTime < c.gap.From-stepMax {
 		return false
@@ -66,7 +68,8 @@ func (c *Closer) WantsLogged(counts wire.Counts) bool {
 	return c.resumed == never || counts.MinTime <= c.resumed+stepMax
 }
 
-// AddLogged learns from a batch of the group where each series stopped and resumed.
+// AddLogged learns from a batch of the group where each series stopped and resumed. The times of `up` are recorded too,
+// because series are matched to targets by their timestamps.
 func (c *Closer) AddLogged(b Body) {
 	middle := c.gap.From + (c.gap.To-c.gap.From)/2
 	for i, s := range c.seriesOf(b) {
@@ -101,7 +104,8 @@ func (c *Closer) Survey(b Body) {
 	}
 }
 
-// EndSurvey finds the target of each series.
+// EndSurvey finds the target of each series. It also compares the buckets of each histogram between the log and the
+// standby, and prepares the series for the next pass.
 func (c *Closer) EndSurvey() {
 	for i := range c.series {
 		s := &c.series[i]
@@ -115,7 +119,9 @@ func (c *Closer) EndSurvey() {
 	}
 }
 
-// Judge finds the scrapes that must not be stored, and the scrapes that are incomplete.
+// Judge finds the scrapes that must not be stored, and the scrapes that are incomplete. It counts each sample for its
+// scrape, and the scrape keeps the strongest objection to any of its samples. Series without a target, such as the
+// results of rules, are judged later, in Take.
 func (c *Closer) Judge(b Body) {
 	for i, s := range c.seriesOf(b) {
 		if s.target == nil {
@@ -134,7 +140,8 @@ func (c *Closer) Judge(b Body) {
 }
 
 // EndJudging completes the verdicts. It returns ErrNoMemory if the Closer ran out of memory and missed some data; the
-// caller must then stop.
+// caller must then stop. A series that has stopped without a stale marker makes all later scrapes of its target lack a
+// series.
 func (c *Closer) EndJudging() error {
 	for i := range c.series {
 		s := &c.series[i]
@@ -185,7 +192,8 @@ func (c *Closer) seriesOf(b Body) iter.Seq2[int, *series] {
 	}
 }
 
-// findOrAddSeries returns nil if there is no memory. The pointer is valid until the next call.
+// findOrAddSeries returns the state of series i of b, and creates it if the series is new. A new `up` also creates its
+// target. It returns nil if there is no memory. The pointer is valid until the next call.
 func (c *Closer) findOrAddSeries(b Body, i int) *series {
 	if at, isKnown := c.index[b.Hashes[i]]; isKnown {
 		return &c.series[at]

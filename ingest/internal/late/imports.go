@@ -69,7 +69,9 @@ func (m *Imports) Suspects(b Body, believed int64) bool {
 	return true
 }
 
-// HasOldScrape reports whether a request has a sample of `up` that is far behind its source, or continues such a series.
+// HasOldScrape reports whether a request has a sample of `up` that is far behind its source, or continues such a
+// series. That shows that the source is sending a backlog of scrapes, so its other old requests are probably not
+// imports.
 func (m *Imports) HasOldScrape(b Body) bool {
 	if b.Counts.MinTime >= m.newest-farBehind && m.importing == nil {
 		return false
@@ -83,7 +85,8 @@ func (m *Imports) HasOldScrape(b Body) bool {
 	return false
 }
 
-// HasSeriesOfTargets reports whether any series has a job and an instance.
+// HasSeriesOfTargets reports whether any series has a job and an instance. Such a series may have been scraped, so an
+// old request with one may be a backlog and not an import.
 func (b Body) HasSeriesOfTargets() bool {
 	var labels []wire.Label
 	for i := range b.Series {
@@ -108,6 +111,8 @@ func hasAlerts(b Body) bool {
 // suspects.
 func (m *Imports) AddKnown(hashes []uint64) { m.known = remember(m.known, hashes) }
 
+// remember adds hashes to a set, and returns the set. A set that has outgrown rememberedMax is discarded first, to
+// bound the memory.
 func remember(set map[uint64]bool, hashes []uint64) map[uint64]bool {
 	if set == nil || len(set) > rememberedMax {
 		set = map[uint64]bool{}

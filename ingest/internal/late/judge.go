@@ -21,7 +21,9 @@ const (
 	notPlausible               // see holes.IsPlausible
 )
 
-// judgeSample returns why a standby's sample must not be stored, or noObjection. It must be called after EndJudging.
+// judgeSample returns why a standby's sample must not be stored, or noObjection. It must be called after EndJudging. A
+// scraped sample follows the verdict on its scrape, and a bucket also needs the rest of its histogram. A sample without
+// a target is judged alone.
 func (c *Closer) judgeSample(s *series, r wire.Reading, verdicts Verdicts) objection {
 	// If the log has no later sample, as for a pod that was deleted during the gap, the table of fills can store this
 	// sample in order.
@@ -57,6 +59,8 @@ type scrapeID struct {
 	time   int64
 }
 
+// judgeScrape returns the objection to the standby's scrape of s at a time. A verdict is final once it is in verdicts.
+// A scrape that is merely incomplete is not recorded there, because its missing shard may still arrive.
 func (c *Closer) judgeScrape(s *series, at int64, verdicts Verdicts) objection {
 	id := scrapeID{s.target.id, at}
 	if why, isFinal := verdicts[id]; isFinal {
@@ -70,6 +74,8 @@ func (c *Closer) judgeScrape(s *series, at int64, verdicts Verdicts) objection {
 	return sc.objection
 }
 
+// judgeRuleResult judges a sample that belongs to no scrape, such as the result of a recording rule. It is stored only
+// if its series has a hole there, and its value lies between the log's values on both sides of the gap.
 func (s *series) judgeRuleResult(r wire.Reading, gap *fsm.GapRecord) objection {
 	if !s.hasRoomAt(r.Time, gap) {
 		return notInGap

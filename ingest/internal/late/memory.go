@@ -30,6 +30,8 @@ type reservation struct {
 	err    error // once set, it stays
 }
 
+// take reserves bytes from the budget. After the first failure it always fails, and EndJudging reports the error, so a
+// caller may ignore the result.
 func (r *reservation) take(bytes int64) (hasRoom bool) {
 	if r.err != nil {
 		return false

@@ -119,7 +119,8 @@ func (s *series) expectAfter(r wire.Reading) {
 	}
 }
 
-// survey records the standby's next sample of the series. interval is the group's interval.
+// survey records the standby's next sample of the series. interval is the group's interval. It learns the series'
+// interval, whether the standby has ever scraped it successfully, and how a counter's values develop.
 func (s *series) survey(r wire.Reading, interval int64) {
 	if !s.isOfStandby() {
 		s.first = r.Time

@@ -44,11 +44,15 @@ type scrape struct {
 	objection   objection
 }
 
+// newTarget returns the target for a new `up` series, whose hash is id. A lack of memory is reported later, by
+// EndJudging.
 func (c *Closer) newTarget(id uint64, address holes.Address) *target {
 	c.memory.take(targetBytes)
 	return &target{id: id, address: address.Hash(), job: xxh3.HashString(address.Job), hasUp: true, isLocal: address.IsLocal()}
 }
 
+// addScrapeTime records in scrapedAt, which is c.loggedAt or c.standbyAt, that a target was scraped at a time.
+// findTargetByTime uses this to match series to targets.
 func (c *Closer) addScrapeTime(scrapedAt map[int64][]*target, at int64, g *target) {
 	if slices.Contains(scrapedAt[at], g) {
 		return
@@ -73,7 +77,8 @@ func (g *target) search(at int64) (int, bool) {
 	return slices.BinarySearchFunc(g.scrapes, at, func(sc scrape, at int64) int { return cmp.Compare(sc.time, at) })
 }
 
-// scrapeAt returns the scrape at a time, and adds it if it is new. The pointer is valid until the next call.
+// scrapeAt returns the scrape at a time, and adds it if it is new. The pointer is valid until the next call. If there
+// is no memory, it returns a temporary scrape with an objection, so that nothing of it is stored.
 func (c *Closer) scrapeAt(g *target, at int64) *scrape {
 	i, isKnown := g.search(at)
 	if isKnown {
@@ -87,7 +92,9 @@ func (c *Closer) scrapeAt(g *target, at int64) *scrape {
 	return &g.scrapes[i]
 }
 
-// findTarget returns the target from which s was scraped, or nil for an alert or the result of a rule.
+// findTarget returns the target from which s was scraped, or nil for an alert or the result of a rule. A series that
+// matches no `up` but does not look like a rule gets a substitute target, which it shares with the other buckets of its
+// histogram or else with the series of its job and instance.
 func (c *Closer) findTarget(s *series) *target {
 	if s.is(holes.Alert) {
 		return nil

@@ -49,7 +49,8 @@ func (c *Closer) markScrapesWithout(s *series, until int64) {
 	}
 }
 
-// count records a sample of the scrape.
+// count records a sample of the scrape. Samples counts what the target has exposed, without `up` and the scrape_…
+// series, so that it can be compared with the size that the scrape reports.
 func (sc *scrape) count(s *series, r wire.Reading) {
 	if r.Kind != wire.Scraped {
 		return
@@ -63,6 +64,8 @@ func (sc *scrape) count(s *series, r wire.Reading) {
 	}
 }
 
+// isWhole reports whether all samples of a scrape have arrived. A failed scrape always counts as whole. A target
+// without `up` reports no size, so its scrape is whole if it has at least as many samples as the target has buckets.
 func (g *target) isWhole(sc *scrape) bool {
 	if !g.hasUp {
 		return sc.Samples == 0 || sc.Samples >= g.buckets // without samples, it has the stale markers
@@ -87,7 +90,9 @@ func hashHistogram(labels []wire.Label) (hash uint64) {
 	return hash
 }
 
-// addBucket records in the bucket's histogram whether the log, the standby or both have the bucket s.
+// addBucket records in the bucket's histogram whether the log, the standby or both have the bucket s. A bucket that
+// only the standby has, or that the standby lacks, excludes the whole histogram. Otherwise the histogram is complete
+// from the time at which its last bucket begins.
 func (c *Closer) addBucket(s *series) {
 	if s.target != nil {
 		s.target.buckets++
