@@ -15,19 +15,21 @@ const (
 	upAfter  = 20 * time.Second
 )
 
-// mayRepeatReplica reports whether another source may have delivered the samples of an old request.
+// mayRepeatReplica reports whether another source may have delivered the samples of an old request. That is possible if
+// the request has series that look scraped, its source has a name, and its group has had replicas.
 func (r *round) mayRepeatReplica(q *request) bool {
 	return q.hasTargets && !fill.IsUnnamed(r.source.Name) && r.deps.State.HasHadReplicas(r.source.Group)
 }
 
 // isBacklogOfScrapes reports whether a request that looks like an import arrived together with old samples of `up`, and
-// another source may already have delivered its samples.
+// another source may already have delivered its samples. Such a request is not stored as an import.
 func (r *round) isBacklogOfScrapes(q *request) (is bool) {
 	r.locked(func() { is = r.server.oldScrapesAt >= q.item.Arrived-upBefore.Microseconds() })
 	return is && r.mayRepeatReplica(q)
 }
 
-// mayBeBacklogOfScrapes reports whether isBacklogOfScrapes may still become true.
+// mayBeBacklogOfScrapes reports whether isBacklogOfScrapes may still become true. The request must then wait, because
+// the old `up` samples may be in a later request.
 func (r *round) mayBeBacklogOfScrapes(q *request) bool {
 	return r.ageOf(q.item) < upAfter && r.mayRepeatReplica(q)
 }

@@ -27,17 +27,21 @@ const (
 	gapNear = time.Hour
 )
 
-// reaches reports whether the request may have samples of a gap.
+// reaches reports whether the request may have samples of a gap. A request whose newest sample is more than gapNear
+// after the gap does not count.
 func (q *request) reaches(g *fsm.GapRecord) bool {
 	return g.Reaches(q.samples) && q.samples.To <= g.Reach().To+gapNear.Milliseconds()
 }
 
-// awaits reports whether the request must still be examined for g. A provisional gap has ID 0.
+// awaits reports whether the request must still be examined for g. A provisional gap has ID 0. The request awaits a
+// provisional gap for as long as it reaches that gap. Final gaps are numbered in order, and q.lastGap is the last one
+// for which the request was examined.
 func (q *request) awaits(g *fsm.GapRecord) bool {
 	return q.reaches(g) && (g.ID == 0 || g.ID > q.lastGap)
 }
 
 // gapsWithin returns the group's gaps that this source may close, except those that ended long before all the requests.
+// A gap takes late batches from only one source, which g.Source names once it is chosen.
 func (r *round) gapsWithin(requests []*request) (gaps []fsm.GapRecord) {
 	if len(r.gaps) == 0 || len(requests) == 0 {
 		return nil
@@ -75,7 +79,9 @@ func (r *round) closeGap(ctx context.Context) error {
 	return nil
 }
 
-// hasSettled reports whether it is time to examine the requests that wait for a gap.
+// hasSettled reports whether it is time to examine the requests that wait for a gap. Normally that is when the source
+// is past the gap, and no request for the gap has arrived for gapSettled. If all requests have been examined already
+// and lack a shard, it is when the wait for that shard ends.
 func (r *round) hasSettled(g *fsm.GapRecord, waiting []*request) bool {
 	firstNew := slices.IndexFunc(waiting, func(q *request) bool { return q.lacksShardFor != g.ID })
 	if firstNew < 0 { // nothing has come since the last look
@@ -106,7 +112,7 @@ func (r *round) timeSincePassed(g *fsm.GapRecord) (d time.Duration, isPast bool)
 }
 
 // storeGapSamples writes the waiting requests' samples of a gap, and then closes the parts of the gap that are
-// complete.
+// complete. If there is not enough memory to judge the gap, it gives up on these requests, and the gap stays open.
 func (r *round) storeGapSamples(ctx context.Context, g *fsm.GapRecord, waiting []*request) error {
 	closer := late.NewCloser(g, r.deps.Memory)
 	defer closer.Release()
@@ -208,8 +214,8 @@ func (r *round) writeGap(
 	return isDone, nil
 }
 
-// closePeriods commits that these periods of a gap are no longer missing. Below fsm.Level6, applying the late batches
-// has already done that.
+// closePeriods commits that these periods of a gap are no longer missing. Below feature level 6, applying the late
+// batches has already done that.
 func (r *round) closePeriods(ctx context.Context, g *fsm.GapRecord, periods []fsm.Period) error {
 	if r.deps.State.FeatureLevel() < fsm.Level6 {
 		return nil
@@ -226,6 +232,8 @@ func (r *round) closePeriods(ctx context.Context, g *fsm.GapRecord, periods []fs
 	return nil
 }
 
+// forEachBuffered decodes each request that is still in the standby buffer, and calls use with it. It stops when ctx is
+// done.
 func (r *round) forEachBuffered(ctx context.Context, requests []*request, use func(late.Body)) error {
 	for _, q := range requests {
 		err := r.readBuffered(q, func(_ *decode.Request, body late.Body) error {

@@ -10,6 +10,7 @@ import (
 )
 
 // storeImports writes the suspected imports that have no series in the log. It handles as many as fit into one search.
+// The series that the log does have are remembered, so that later requests with them are not suspected again.
 func (r *round) storeImports(ctx context.Context) error {
 	suspects, search, err := r.searchSuspects(ctx)
 	if err != nil || len(suspects) == 0 {
@@ -34,7 +35,8 @@ func (r *round) storeImports(ctx context.Context) error {
 	return r.storeUnlogged(ctx, imports, unlogged.All, "old samples of new series")
 }
 
-// searchSuspects returns the next suspected imports, and the result of searching the log for their series.
+// searchSuspects returns the next suspected imports, and the result of searching the log for their series. It clears
+// the suspicion of requests that have turned out to be a backlog of scrapes, and passes over those that still may.
 func (r *round) searchSuspects(ctx context.Context) (suspects []*request, search *late.Search, err error) {
 	search = new(late.Search)
 	hasRoom := true

@@ -62,6 +62,7 @@ type request struct {
 	verdicts                          late.Verdicts // kept while it waits for another shard
 }
 
+// keyOf returns the key in Writer.servers, which is the same for all paths of one server.
 func keyOf(source standby.Source) standby.Source {
 	return standby.Source{Group: source.Group, Name: fsm.ServerOf(source.Name)}
 }
@@ -79,7 +80,8 @@ func (w *Writer) serverOf(source standby.Source) *server {
 	return s
 }
 
-// Show adds a buffered request that a table has decoded to the list. hasLate is the result of fill.Table.Hold.
+// Show adds a buffered request that a table has decoded to the list. hasLate is the result of fill.Table.Hold. This
+// saves the Writer from decoding the request again. Requests of a spare path are ignored.
 func (w *Writer) Show(source standby.Source, item *standby.Item, body fill.Body, hasLate bool) {
 	if w.deps.State == nil || w.deps.Tracker.IsSpare(source.Group, source.Name) {
 		return
@@ -93,6 +95,9 @@ func (w *Writer) Show(source standby.Source, item *standby.Item, body fill.Body,
 	s.list(item, body, hasLate)
 }
 
+// list adds a request with samples to the server's list, in order of arrival, and notes whether it may be an import. A
+// request that is listed already can only gain hasLate. The request must stay in the buffer until the next round has
+// looked at it. The caller holds Writer.mu.
 func (s *server) list(item *standby.Item, body fill.Body, hasLate bool) {
 	s.listedUpTo = max(s.listedUpTo, item.Arrived)
 	if body.Counts.Samples() == 0 {
@@ -115,11 +120,14 @@ func (s *server) list(item *standby.Item, body fill.Body, hasLate bool) {
 	s.neededFrom = min(s.neededFrom, item.Arrived)
 }
 
+// search returns the position in s.requests of the request with an arrival time, or the position at which it belongs.
 func (s *server) search(arrived int64) (at int, isFound bool) {
 	return slices.BinarySearchFunc(s.requests, arrived, func(r *request, t int64) int { return cmp.Compare(r.item.Arrived, t) })
 }
 
-// findServers returns the standbys that have buffered requests and may get late batches, and forgets all others.
+// findServers returns the standbys that have buffered requests and may get late batches, and forgets all others. It
+// returns one path of each server. A server that was listed from a request that arrived during the call is not
+// forgotten.
 func (w *Writer) findServers() (list []*server) {
 	since := w.deps.Standbys.LatestArrival().UnixMicro()
 	sources := slices.DeleteFunc(w.deps.Standbys.Sources(), func(s standby.Source) bool {
@@ -170,6 +178,8 @@ func (w *Writer) listUnread(s *server) {
 	}
 }
 
+// bodyOf returns a decoded request in the form that a table reads. Sample times more than fsm.FutureMax after the
+// group's present time are not believed.
 func (w *Writer) bodyOf(rq *decode.Request) fill.Body {
 	believed := w.deps.Tracker.BatchTime(rq.Source.Group).Add(fsm.FutureMax)
 	return fill.Body{Request: &rq.Scan.Request, Hashes: rq.Hashes(), Believed: believed.UnixMilli()}

@@ -32,6 +32,8 @@ type round struct {
 	hasMore  bool            // its search had no room for all requests that are ready
 }
 
+// gapsByGroup returns the gaps that late batches may close: those in which a group was silent and that have ended. It
+// leaves out a destination's gaps, and sealed gaps, whose period has received samples from elsewhere.
 func gapsByGroup(state State) map[fsm.GroupID][]fsm.GapRecord {
 	all, _ := state.Gaps()
 	byGroup := map[fsm.GroupID][]fsm.GapRecord{}
@@ -46,7 +48,7 @@ func gapsByGroup(state State) map[fsm.GroupID][]fsm.GapRecord {
 }
 
 // begin forgets the requests that have left the buffer, records which ones must stay, and reports whether the round
-// should run.
+// should run. It should if any request still needs work, and the pause after the server's last round is over.
 func (r *round) begin() (isDue bool) {
 	oldest, _ := r.deps.Standbys.OldestArrival(r.source)
 	r.mu.Lock()
@@ -81,6 +83,9 @@ func (r *round) firstNeeded(requests []*request) int {
 	})
 }
 
+// run writes the source's late samples, unless nothing of its group may be written now. A failure is only logged,
+// because the next round tries again. The source then pauses in proportion to the time taken, unless more requests are
+// ready.
 func (r *round) run(ctx context.Context) {
 	if r.deps.Gate(r.source.Group) != nil {
 		return
@@ -96,7 +101,8 @@ func (r *round) run(ctx context.Context) {
 }
 
 // storeByRole writes the source's late samples. Which rules apply depends on whether the table has classified the
-// source as a replica, as unrelated, or not yet.
+// source as a replica, as unrelated, or not yet. A source without any replica has all its samples stored. Any other
+// source may close gaps, and a replica also has its imports stored.
 func (r *round) storeByRole(ctx context.Context) error {
 	role := fill.Undecided
 	hasNoReplica := false
@@ -119,7 +125,8 @@ func (r *round) logger() *slog.Logger {
 	return r.deps.Logger.With("tenant", r.source.Group.Tenant, "group", r.source.Group.Name, "source", r.source.Name)
 }
 
-// readLog calls use for each recent batch of the group for which wants returns true.
+// readLog calls use for each recent batch of the group for which wants returns true. It skips the log's copies of
+// postponed samples, which are not sent to any destination.
 func (r *round) readLog(ctx context.Context, wants func(*recent.Entry) bool, use func(late.Body)) error {
 	job := &recent.Job{
 		Group: r.source.Group, From: r.deps.State.RecentStart(fsm.MarginMax), Labels: r.deps.Options().Labels,
@@ -135,6 +142,8 @@ func (r *round) readLog(ctx context.Context, wants func(*recent.Entry) bool, use
 	return r.deps.Recent.Wait(ctx, job)
 }
 
+// readBuffered decodes a buffered request and calls use with it. If the request has left the buffer or cannot be
+// decoded, it returns nil without calling use.
 func (r *round) readBuffered(q *request, use func(*decode.Request, late.Body) error) error {
 	return r.deps.Unlogged.Read(r.source, q.item, func(rq *decode.Request) error {
 		return use(rq, late.Body{Request: &rq.Scan.Request, Hashes: rq.Hashes()})

@@ -48,7 +48,9 @@ func (w *Writer) AwaitWrites(ctx context.Context) error {
 }
 
 // storeUnlogged writes the samples of requests that are missing from the log. It handles as many requests as fit into
-// one search. what describes the samples in log messages.
+// one search. what describes the samples in log messages. It stops if the source becomes current, because the backfill
+// then writes the rest. Below feature level 5, the log cannot take these late batches, so the requests are given up
+// with a warning.
 func (r *round) storeUnlogged(ctx context.Context, requests []*request, filter unlogged.Filter, what string) error {
 	r.writing <- struct{}{}
 	defer func() { <-r.writing }()

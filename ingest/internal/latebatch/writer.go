@@ -9,6 +9,28 @@
 //	unrelated.go  all that a sender without a replica sends out of order
 //	backlog.go    the old scrapes of a source that may be a replica
 //	write.go      writes them, each sample once
+//
+// # Terms
+//
+//   - group: the Prometheus servers whose samples are deduplicated against each other, usually an HA pair.
+//   - source: one sender in a group. The current source's samples are stored; the other sources are standbys.
+//   - log: the Raft log of accepted samples, which are then sent to the storage. A batch is an entry with samples.
+//   - standby buffer: keeps the recent requests of standbys, in case their samples are needed.
+//   - shard: one of a sender's parallel remote_write queues. Each sends its own series, in order.
+//   - path: one of several routes by which a server sends the same samples. Each path is a source of its own. One path
+//     represents the server, and the others are spare.
+//   - table (of fills): package fill's record of each series' newest sample. It stores standbys' samples in order.
+//   - replica: a source that scrapes the same targets as another. An unrelated source shares none.
+//   - gap: a period in which the log has no samples of a group. It is provisional until it gets an ID, and then final.
+//     It is closed once its samples have been restored.
+//   - import: old samples that were sent to a standby only, of series that the log does not have. A suspect is a
+//     request that may be an import.
+//   - backlog: old scrapes that a source sends after an outage.
+//   - backfill: writes the buffered requests of a standby that has become the current source.
+//   - refill: the command that restores a gap from the servers' own databases. It holds the group's lease meanwhile.
+//   - round: one pass of the Writer over the requests of one source.
+//   - search: one pass over the recent log, for a limited number of series or samples.
+//   - feature level: the version of the replicated formats that the cluster uses. It rises after an upgrade.
 package latebatch
 
 import (
@@ -100,6 +122,7 @@ func (w *Writer) Run(ctx context.Context) {
 	}
 }
 
+// runRounds runs one round for each standby that is due, one after the other.
 func (w *Writer) runRounds(ctx context.Context) {
 	servers := w.findServers()
 	if len(servers) == 0 {
@@ -121,6 +144,7 @@ func (w *Writer) locked(change func()) {
 	change()
 }
 
+// ageOf returns how long ago a buffered request arrived.
 func (w *Writer) ageOf(it *standby.Item) time.Duration {
 	return w.deps.Tracker.ArrivalTime().Sub(time.UnixMicro(it.Arrived))
 }
