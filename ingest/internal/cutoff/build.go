@@ -36,7 +36,8 @@ type Builder struct {
 	readings   []wire.Reading
 }
 
-// NewBuilder returns a Builder that knows no series yet.
+// NewBuilder returns a Builder that knows no series yet. The default cutoff, and the time from which the new source's
+// own rules count, start at of.Boundary, the group's newest sample time before the switchover.
 func NewBuilder(of Switchover) *Builder {
 	c := &Cutoffs{
 		state: of.OpenSwitchover, series: newSeriesSet(), backfilled: newSeriesSet(),
@@ -59,7 +60,8 @@ func (b *Builder) latestTrustedTime(batchTime int64) int64 {
 }
 
 // TakeTable copies the series from a table that has seen exactly the log from index from up to the switchover. It
-// copies none if the table has samples from a clock that has since been set back.
+// copies none if the table has samples from a clock that has since been set back. This saves reading that part of the
+// log again; see Wants.
 func (b *Builder) TakeTable(t *fill.Table, from uint64) {
 	b.cutoffs.scraped = t.ScrapedWithColon()
 	series, highest := newSeriesSet(), int64(none)
@@ -98,7 +100,9 @@ func (b *Builder) addScrape(address uint64, at int64) {
 // this part ended before that entry.
 func (b *Builder) Begin(e *recent.Entry) { b.cutoffs.others = min(b.cutoffs.others, e.Time) }
 
-// Wants reports whether an entry of the group may set a cutoff that is not known yet.
+// Wants reports whether an entry of the group may set a cutoff that is not known yet. Batches without a source and
+// copies of postponed samples set none. Of the late batches, only the new server's imports count. Any other batch is
+// needed unless TakeTable has supplied its samples.
 func (b *Builder) Wants(e *recent.Entry) bool {
 	if e.Flags&(fsm.FlagWithoutSource|fsm.FlagPostponed) != 0 || e.Counts.Samples() == 0 {
 		return false
@@ -109,7 +113,9 @@ func (b *Builder) Wants(e *recent.Entry) bool {
 	return e.Index < b.tableFrom || e.Counts.MinTime <= b.tableAfter
 }
 
-// Use notes the newest time of each series in a batch.
+// Use notes the newest time of each series in a batch. A batch from after the switchover, or an import, is from the new
+// source. It sets no cutoff, and is recorded in backfilled so that the buffered copies of its samples are not written
+// again.
 func (b *Builder) Use(d *recent.Decoded) {
 	c, trustedUpTo := b.cutoffs, b.latestTrustedTime(d.Time)
 	isOfOtherSource := fsm.ServerOf(d.Source) != fsm.ServerOf(b.of.Former) && d.Flags&fsm.FlagFill == 0
@@ -156,7 +162,8 @@ func newestTimeUpTo(scan *wire.Request, i int, bound int64) int64 {
 	return latest
 }
 
-// Cutoffs returns the result. The Builder must not be used afterwards.
+// Cutoffs adds the clock skew guard to the default and the highest cutoff, and returns the result. The Builder must not
+// be used afterwards.
 func (b *Builder) Cutoffs() *Cutoffs {
 	c := b.cutoffs
 	c.highest = max(c.highest, c.others) + c.guard

@@ -41,7 +41,8 @@ func (c *Cutoffs) Highest() int64 { return c.highest }
 // Newest returns the highest cutoff without the clock skew guard.
 func (c *Cutoffs) Newest() int64 { return c.highest - c.guard }
 
-// cutoffOf returns the cutoff of a series, given its newest sample.
+// cutoffOf returns the cutoff of a series, given its newest sample in the log. A series that the log lacks gets the
+// default cutoff, c.others.
 func (c *Cutoffs) cutoffOf(n newest) int64 {
 	if n.has(isLogged) {
 		return n.time() + c.guard

@@ -32,6 +32,8 @@ func (m *gapMeter) noteScrapes(r *wire.Request) {
 	}
 }
 
+// noteScrape records the time of an `up` of the new source. A gap that ends at that time is now known to belong to a
+// scraped series, and counts. A full map is discarded, to bound the memory.
 func (m *gapMeter) noteScrape(at int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -43,7 +45,8 @@ func (m *gapMeter) noteScrape(at int64) {
 	delete(m.waiting, at)
 }
 
-// noteGap notes the gap before the first sample of a series.
+// noteGap records the gap, in milliseconds, before the new source's first sample of a series, whose time is first. It
+// counts only if the series is scraped, so it waits for an `up` with the same timestamp, unless the group has no `up`.
 func (m *gapMeter) noteGap(first, gap int64) {
 	if gap <= m.largest.Load() {
 		return

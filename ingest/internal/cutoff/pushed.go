@@ -27,8 +27,9 @@ func (b *Builder) mayBeCopied(source string) bool {
 	return b.of.Path != nil || fsm.ServerOf(source) != fsm.ServerOf(b.of.Source)
 }
 
-// describeValue returns the fingerprint of a logged sample, or 0. For `up`, it records the sample time instead: without
-// a table, only these times show which series are scraped.
+// describeValue returns the fingerprint of a logged sample, or 0. FindPushed uses it to recognize the same sample from
+// the new source. For `up`, it records the sample time instead: without a table, only these times show which series are
+// scraped.
 func (b *Builder) describeValue(d *recent.Decoded, series int, at int64) newest {
 	if d.Scan.Series[series].IsUp() {
 		b.cutoffs.scrapeTimes[at] = true
@@ -53,7 +54,9 @@ type Pushed struct {
 }
 
 // FindPushed finds the pushed series in a request. The requests of a series must be passed in order, each after Confirm
-// was called for the previous one.
+// was called for the previous one. A series is pushed if the new source sends the log's newest sample of it, with the
+// same time and value, and it is not scraped, a rule or an alert. Older samples after that one put the series into
+// GoesBack, and are not cut off as usual.
 func (c *Cutoffs) FindPushed(r Request) (p Pushed) {
 	var readings []wire.Reading
 	for i, hash := range r.Hashes {
@@ -78,6 +81,7 @@ func (c *Cutoffs) FindPushed(r Request) (p Pushed) {
 	return p
 }
 
+// with adds hash to a set that may be nil, and returns the set.
 func with(set map[uint64]bool, hash uint64) map[uint64]bool {
 	if set == nil {
 		set = map[uint64]bool{}

@@ -26,13 +26,16 @@ func (t *renamedTargets) addScrape(address uint64, at int64) {
 	t.logged[address] = max(t.logged[address], at)
 }
 
+// addressOf returns the hash of a series' job and instance.
 func addressOf(r *wire.Request, series int) uint64 {
 	var room [32]wire.Label
 	_, address := holes.Describe(&r.Series[series], r.Labels(series, room[:0]))
 	return address.Hash()
 }
 
-// cutoffsOfRenamed returns the cutoffs for the series of a request whose targets the log has under other labels.
+// cutoffsOfRenamed returns the cutoffs for the series of a request whose targets the log has under other labels. A job
+// and instance count as renamed once the new source sends an `up` for them that is missing from their newest scrapes in
+// the log. Their series that are missing too are cut off at the time of the newest such scrape, plus the guard.
 func (c *Cutoffs) cutoffsOfRenamed(r Request) (byHash map[uint64]int64) {
 	t := &c.targets
 	if len(t.logged) == 0 || r.Counts.MinTime > c.highest {
@@ -60,7 +63,8 @@ func (c *Cutoffs) cutoffsOfRenamed(r Request) (byHash map[uint64]int64) {
 }
 
 // isBehindItsAddress reports whether the log has later scrapes of the series' job and instance that do not contain the
-// series.
+// series. If so, the log may have the series under other labels. address is the hash of the job and instance, and is
+// valid only if the result is true.
 func (c *Cutoffs) isBehindItsAddress(r Request, series int) (address uint64, is bool) {
 	const usualDistanceMax = holes.PresumedInterval * 3 / 2 // between the last scrapes of two targets with one address
 	n := c.series.get(r.Hashes[series])

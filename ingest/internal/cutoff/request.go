@@ -74,7 +74,8 @@ func (c *Cutoffs) Covers(r *wire.Request, hashes []uint64) bool {
 }
 
 // alertsOfNewSource returns the hashes of the alerts and rule results in a request that the former source was not
-// sending at the time of the switchover.
+// sending at the time of the switchover. Their samples from before the switchover are cut off, because until then only
+// the former source's rules count. It checks only the series that have such samples.
 func (c *Cutoffs) alertsOfNewSource(r *wire.Request, hashes []uint64) (alerts map[uint64]bool) {
 	for i := range r.Series {
 		if r.Series[i].Counts.MinTime > c.rulesFrom {
@@ -99,6 +100,8 @@ func (c *Cutoffs) alertsOfNewSource(r *wire.Request, hashes []uint64) (alerts ma
 }
 
 // CountUnexamined returns how many samples upTo, a result of ForRequest, drops from series that are not in the log.
+// They are dropped on the assumption that the former source has delivered them. Samples that an earlier leader has
+// backfilled are not counted.
 func (c *Cutoffs) CountUnexamined(r *wire.Request, hashes []uint64, upTo func(hash uint64) int64) (samples uint64) {
 	for i, hash := range hashes {
 		if r.Series[i].Reason != "" || c.series.get(hash).has(isLogged) {

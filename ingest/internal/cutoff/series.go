@@ -25,6 +25,7 @@ const (
 	timeMin  = -1 << (63 - flagBits)
 )
 
+// newestAt returns the entry for a logged sample at a time. The time is clamped to the 48 bits that are available.
 func newestAt(ms int64) newest { return newest(min(max(ms, timeMin), -timeMin-1)<<flagBits) | isLogged }
 
 func (n newest) time() int64 { return int64(n) >> flagBits }
@@ -63,6 +64,8 @@ func (s *seriesSet) find(hash uint64) *slot {
 	}
 }
 
+// get returns the entry of a series, or zero if it is unknown. KeepAlive prevents the off-heap slots from being freed
+// during the read.
 func (s *seriesSet) get(hash uint64) newest {
 	n := atomic.LoadInt64(&s.find(hash).newest)
 	runtime.KeepAlive(s)

@@ -25,7 +25,9 @@ type PathChange struct {
 	Delivered int64
 }
 
-// cutoffOfUnlogged returns the cutoff for the series of a request that the log lacks.
+// cutoffOfUnlogged returns the cutoff for the series of a request that the log lacks. Usually that is the default
+// cutoff, c.others. It is lower if the former source cannot be assumed to have delivered the request: its samples were
+// scraped later than their timestamps suggest, or the former path had not got that far.
 func (c *Cutoffs) cutoffOfUnlogged(r Request) int64 {
 	switch {
 	case c.path != nil && !c.hasFormerPathPassed(r):
@@ -52,7 +54,8 @@ func (c *Cutoffs) hasFormerPathPassed(r Request) bool {
 }
 
 // scrapedBy returns a time by which all samples of a request had been scraped. The timestamps show this only if the
-// request contains `up`, or a series whose timestamps in the log are recent.
+// request contains `up`, or a series whose timestamps in the log are recent. Otherwise it uses the time at which the
+// request was buffered, or math.MaxInt64 for a live request.
 func (c *Cutoffs) scrapedBy(r Request) int64 {
 	for i := range r.Series {
 		n := c.series.get(r.Hashes[i])
@@ -92,7 +95,9 @@ type progress struct {
 	backlogUntil int64 // it may still send a backlog until it has reached this time
 }
 
-// NoteRequest records how far the new source has got. ForRequest calls it too.
+// NoteRequest records how far the new source has got. ForRequest calls it too. If the source may have a backlog, its
+// first request, and each old `up` that follows newer samples, start a wait of backlogPause in sample time before the
+// backlog counts as sent.
 func (c *Cutoffs) NoteRequest(r Request) {
 	p := &c.progress
 	hasOldUp := p.mayHaveBacklog && hasUpAtOrBefore(r, c.others)
@@ -115,6 +120,8 @@ func hasUpAtOrBefore(r Request, at int64) bool {
 	return false
 }
 
+// hasPassed reports whether all shards of the new source can be assumed to be past a sample time, with no backlog left
+// to send.
 func (p *progress) hasPassed(at int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
