@@ -4,6 +4,15 @@
 // order. Request ids do not help either: a second path, and some retries, split the same samples into different
 // requests. Only the log shows which samples were taken from a server, and a new leader can read it too. Samples that
 // the log no longer has are stored again.
+//
+// # Terms
+//
+//   - log: the Raft log of accepted samples, which are then sent to the storage. A batch is an entry with samples.
+//   - standby buffer: keeps the recent requests of the servers whose samples are not being stored. An item is one such
+//     request.
+//   - path: one of several routes by which a server sends the same samples. Each path is a source of its own.
+//   - margin: the recent part of the log that is kept even after it has been delivered.
+//   - table, cutoff: what packages fill and cutoff know about each series, to keep its samples in order.
 package unlogged
 
 import (
@@ -76,7 +85,8 @@ type Samples struct {
 func keyOf(series uint64, ms int64) uint64 { return series + uint64(ms)*0x9e3779b97f4a7c15 }
 
 // Find returns the samples of items that are missing from the log. It compares them with the batches from all paths of
-// the source's server.
+// the source's server. It first collects the samples that filter selects, up to about samplesMax, and then reads the
+// recent log and removes those that it finds.
 func (f *Finder) Find(ctx context.Context, source standby.Source, items []*standby.Item, filter Filter) (*Samples, error) {
 	s := &Samples{lacking: map[uint64]*standby.Item{}, times: fsm.Period{From: math.MaxInt64, To: math.MinInt64}}
 	for _, it := range items {
@@ -103,6 +113,8 @@ func (f *Finder) Find(ctx context.Context, source standby.Source, items []*stand
 	return s, f.Recent.Wait(ctx, job)
 }
 
+// start returns the log index at which a search begins. It looks back by the largest allowed margin if the state can
+// tell where that is, and otherwise by the configured margin.
 func (f *Finder) start() uint64 {
 	if state, is := f.State.(recentState); is {
 		return state.RecentStart(fsm.MarginMax)
@@ -110,6 +122,9 @@ func (f *Finder) start() uint64 {
 	return f.State.MarginStart()
 }
 
+// add adds a request to the search, unless filter skips it. Its selected samples count as missing until the log shows
+// them. A sample that several requests have belongs to the first one. A request that an earlier search has dealt with
+// is listed without being read.
 func (f *Finder) add(s *Samples, source standby.Source, it *standby.Item, filter Filter) error {
 	s.Items = append(s.Items, it)
 	if it.Tally.IsLogged() {
@@ -136,6 +151,7 @@ func (f *Finder) add(s *Samples, source standby.Source, it *standby.Item, filter
 	})
 }
 
+// removeLogged removes the samples of a batch in the log from those that count as missing.
 func (s *Samples) removeLogged(d *recent.Decoded) {
 	if d.Err != nil { // no destination gets the batch either
 		return
