@@ -22,12 +22,14 @@ type appendBudgets struct {
 	bytes map[raft.ServerID]int // a follower that is missing has appendBytesMin
 }
 
+// get returns how many bytes of entries the next AppendEntries RPC to a follower may carry.
 func (b *appendBudgets) get(id raft.ServerID) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return max(b.bytes[id], appendBytesMin)
 }
 
+// set stores a follower's budget. A budget at or below the minimum is the default, and needs no entry.
 func (b *appendBudgets) set(id raft.ServerID, bytes int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -41,8 +43,10 @@ func (b *appendBudgets) set(id raft.ServerID, bytes int) {
 	b.bytes[id] = bytes
 }
 
-// AppendEntries implements raft.Transport. It shortens the request to the follower's budget. Raft reads from the request
-// how far the follower has come, and sends the rest with its next RPC.
+// AppendEntries implements raft.Transport. It shortens the request to the follower's budget. Raft reads from the
+// request how far the follower has come, and sends the rest with its next RPC. The budget is then adjusted so that an
+// RPC takes about appendTimeAim, and falls to the minimum after an error. On a slow link, a broken connection then
+// loses little progress.
 func (t *raftTransport) AppendEntries(
 	id raft.ServerID, address raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse,
 ) error {

@@ -19,7 +19,9 @@ type Contact struct {
 	Failure string
 }
 
-// describeFailure returns the Contact.Failure for the error of a request to an address.
+// describeFailure returns the Contact.Failure for the error of a request to an address. It describes the failures that
+// do not simply mean that the node is down: a failed handshake, a failed DNS lookup, or a peer that accepts connections
+// but never responds. For any other error it returns "".
 func describeFailure(dialer *transport.Dialer, address string, err error) string {
 	if handshake, is := errors.AsType[*transport.HandshakeError](err); is {
 		return strings.Join(strings.Fields(handshake.Error()), " ")
@@ -33,7 +35,8 @@ func describeFailure(dialer *transport.Dialer, address string, err error) string
 	return ""
 }
 
-// recordContacts records how the nodes outside the cluster responded.
+// recordContacts records how the nodes outside the cluster responded. It replaces the list that Contacts returns, and
+// keeps the first answer of each address.
 func (n *Node) recordContacts(answers []answer) {
 	var list []Contact
 	for _, a := range answers {

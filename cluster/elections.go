@@ -18,6 +18,8 @@ type elections struct {
 	times []time.Time
 }
 
+// record counts a vote request as an election if it is the first of a new term and not part of a leadership transfer.
+// Only the last electionsKept elections are remembered.
 func (e *elections) record(request *raft.RequestVoteRequest) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -27,7 +29,8 @@ func (e *elections) record(request *raft.RequestVoteRequest) {
 	e.term = max(e.term, request.Term)
 }
 
-// observer returns a Raft observer that records the vote requests of other nodes.
+// observer returns a Raft observer that records the vote requests of other nodes. The filter does the recording and
+// always returns false, so the observer needs no channel.
 func (e *elections) observer() *raft.Observer {
 	return raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		if request, is := o.Data.(raft.RequestVoteRequest); is {

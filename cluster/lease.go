@@ -57,7 +57,9 @@ func (c *confirmations) byMajority(servers []raft.Server, self raft.ServerID, te
 	return times[(len(times)-1)/2]
 }
 
-// sendAppend sends an AppendEntries RPC, which may be a heartbeat, and records it if the follower accepts it.
+// sendAppend sends an AppendEntries RPC, which may be a heartbeat, and records it if the follower accepts it. Lease is
+// based on these records. They have the time of sending, because the follower may have accepted the RPC at any moment
+// after that.
 func (t *raftTransport) sendAppend(
 	id raft.ServerID, address raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse,
 ) error {
@@ -91,7 +93,9 @@ func (l *Leadership) Lease() error {
 	return nil
 }
 
-// keepLeaseFresh makes Raft send more heartbeats if a long election timeout has made them too rare for the lease.
+// keepLeaseFresh makes Raft send more heartbeats if a long election timeout has made them too rare for the lease. The
+// lease is the time for which a majority's confirmation lets this node assume that it still leads (see Lease).
+// keepLeaseFresh runs until the leadership ends.
 func (l *Leadership) keepLeaseFresh() {
 	opts := &l.instance.node.opts
 	if opts.ElectionTimeout == opts.HeartbeatTimeout {

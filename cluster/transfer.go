@@ -35,7 +35,8 @@ func (i *instance) handOver(ctx context.Context) error {
 	}
 }
 
-// transferLeadership makes another node the leader, and returns when this node no longer leads. If to is nil, any voter will do.
+// transferLeadership makes another node the leader, and returns when this node no longer leads. If to is nil, any voter
+// will do. It gives up after transferAttempts failures.
 func (i *instance) transferLeadership(ctx context.Context, to *member) error {
 	var err error
 	for attempt, failures := 0, 0; failures < transferAttempts; attempt++ {
@@ -66,7 +67,7 @@ func (i *instance) startTransfer(to *member) raft.Future {
 
 // chooseSuccessor returns the voter to transfer the leadership to, or nil to let Raft choose. The first attempt prefers
 // a warm voter. Later attempts rotate through the voters that have caught up, because Raft would pick the same voter
-// every time, even if it refuses or hangs.
+// every time, even if it refuses or hangs. A warm voter is one that would accept writes sooner than others.
 func (i *instance) chooseSuccessor(attempt int) *member {
 	if attempt == 0 {
 		return i.warmVoter()
@@ -78,8 +79,9 @@ func (i *instance) chooseSuccessor(attempt int) *member {
 	return &voters[attempt%len(voters)]
 }
 
-// warmVoter returns another voter that has caught up and is warm (see Info.IsWarm). It returns nil if there is none, or
-// if all other voters qualify, so that the choice does not matter.
+// warmVoter returns another voter that has caught up and is warm: it has prepared the leader's data in advance, and so
+// would accept writes sooner than others (Info.IsWarm). It returns nil if there is none, or if all other voters
+// qualify, so that the choice does not matter.
 func (i *instance) warmVoter() (warm *member) {
 	statuses := i.node.poller.last.Load().statuses
 	hasCold := false
