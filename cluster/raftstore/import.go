@@ -55,7 +55,9 @@ func PeekSnapshot(dir string) (index uint64, state []byte, err error) {
 	return meta.Index, state, err
 }
 
-// PeekSnapshotMeta is like PeekSnapshot, but returns all of the snapshot's metadata.
+// PeekSnapshotMeta is like PeekSnapshot, but returns all of the snapshot's metadata. It reads the files of Raft's
+// snapshot store directly, newest first. It skips a snapshot that cannot be read, whose checksum is wrong, or whose
+// meta.json differs from the copy at the start of its state file.
 func PeekSnapshotMeta(dir string) (_ raft.SnapshotMeta, state []byte, err error) {
 	files := &snapshotDir{path: filepath.Join(dir, SnapshotsDir)}
 	all := files.listSnapshots()
