@@ -23,6 +23,8 @@ func beginsWithOldMagic(r io.Reader) bool {
 	return err == nil && string(magic) == oldMagic
 }
 
+// writeOldFrame writes a JSON text as a handshake message of release 0.1.0: oldMagic, the version 1, the length, and
+// the text.
 func writeOldFrame(w io.Writer, text string) error {
 	frame := binary.BigEndian.AppendUint32([]byte(oldMagic+"\x01"), uint32(len(text)))
 	_, err := w.Write(append(frame, text...))
