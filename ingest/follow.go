@@ -6,6 +6,8 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/warm"
 )
 
+// newKeeper returns the Keeper that prepares the series tables for fills while this node is a follower. If the state
+// lacks the methods of warm.State, the Keeper does nothing.
 func (h *Handler) newKeeper() *warm.Keeper {
 	state, _ := h.state.(warm.State)
 	return warm.New(warm.Deps{State: state, Log: h.entries, Now: h.now, Options: func() *warm.Options { return &h.options.Load().warming }})

@@ -61,7 +61,8 @@ func whyParameterIsIgnored(name string) string {
 	return ""
 }
 
-// findIgnored lists what a request says in vain.
+// findIgnored adds to rq.Ignored the headers and URL parameters that highlander neither obeys nor passes on, although
+// the sender probably expects an effect. The request is still accepted, and the status reports them.
 func (rq *request) findIgnored(r *http.Request) {
 	for name := range r.Header {
 		if reason := rq.options.whyHeaderIsIgnored(name); reason != "" && len(rq.Ignored) < route.IgnoredMax {

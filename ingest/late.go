@@ -33,7 +33,9 @@ type LateResult struct {
 }
 
 // WriteLate writes a request into the log as late batches. It works only on the leader, and needs fsm.Level5. An error
-// that wraps fsm.ErrInvalid or fsm.ErrUnknown is permanent: a retry would fail too.
+// that wraps fsm.ErrInvalid or fsm.ErrUnknown is permanent: a retry would fail too. Late batches are log entries whose
+// samples may be older than those that the log already has. fsm.Level5 is the feature level, or version of the log's
+// formats, that introduced them.
 func (h *Handler) WriteLate(ctx context.Context, r LateRequest) (LateResult, error) {
 	if !h.countRequestInFlight() {
 		return LateResult{}, errStopping
@@ -58,7 +60,9 @@ func (h *Handler) WriteLate(ctx context.Context, r LateRequest) (LateResult, err
 	return result, l.log.WriteLate(ctx, late)
 }
 
-// cutLate checks a request, and builds the bodies of its batches.
+// cutLate checks a request, and builds the bodies of its log entries. Invalid series are left out and reported in
+// result, but a sample in the future fails the whole request. The id depends on the body, group, destination and run,
+// so a retry within one run is stored only once.
 func (h *Handler) cutLate(r LateRequest) (late commit.Late, result LateResult, err error) {
 	protocol, err := parseProtocol(r.Header)
 	if err != nil {

@@ -24,7 +24,8 @@ type leaderChange struct {
 	deadline atomic.Pointer[time.Time] // nil while there is such a leader
 }
 
-// end records that a leader has accepted a request.
+// end records that a leader has accepted a request. The next leader change may then hold requests for the full holdMax
+// again.
 func (c *leaderChange) end() { c.deadline.Store(nil) }
 
 // hold pauses a request that found no leader, and reports whether it should try again. It returns false once the
@@ -51,6 +52,8 @@ func (c *leaderChange) hold(ctx context.Context, arrived time.Time) bool {
 // it from the 503 for a full disk.
 var notLeadingTexts = []string{"shutting down", commit.ErrNoLeader.Error(), "is not the leader", "leadership lost"}
 
+// isFromNonLeader reports whether the answer to a forwarded request is a 503 from a node that does not lead, or is
+// stopping. Unlike other 503s, it is worth holding the request for the next leader.
 func isFromNonLeader(a route.Answer) bool {
 	isInReason := func(text string) bool { return strings.Contains(a.Reason, text) }
 	return a.Outcome == route.Unavailable && slices.ContainsFunc(notLeadingTexts, isInReason)

@@ -81,7 +81,8 @@ type FillStatus = merge.FillStatus
 // LackingSource is a source that does not scrape targets which another source of its group does.
 type LackingSource = merge.LackingSource
 
-// Fills returns the status of each group that has a table of series, in order. Only the leader has any.
+// Fills returns the status of each group that has a table of series, in order. Only the leader has any. The table
+// decides on fills: samples of a standby that are stored because the current source has missed them.
 func (h *Handler) Fills() []FillStatus {
 	if l := h.leadership.Load(); l != nil {
 		return l.merger.Fills()
@@ -92,7 +93,8 @@ func (h *Handler) Fills() []FillStatus {
 // CutOff counts the samples that a group's switchovers have dropped, although their source may not be a replica.
 type CutOff = merge.CutOff
 
-// RecentlyCutOff returns the CutOff of each group for the last hour. It returns nil if this node does not lead.
+// RecentlyCutOff returns, by group, the samples that were dropped without evidence that another source had delivered
+// them. A group is listed for an hour after its last such sample. It returns nil if this node does not lead.
 func (h *Handler) RecentlyCutOff() map[fsm.GroupID]CutOff {
 	if l := h.leadership.Load(); l != nil {
 		return l.merger.RecentlyCutOff()
@@ -112,8 +114,9 @@ func (h *Handler) Overloads() []Overload {
 	return nil
 }
 
-// DiscardedStrangers returns the standbys that are clearly not replicas, for each group that is pinned or has fills
-// disabled. Their samples are not stored. Only the leader knows them.
+// DiscardedStrangers returns the standbys that clearly do not scrape the current source's targets, for each group that
+// is pinned to one source or has fills disabled. Such a group stores only the current source's samples, so the samples
+// of these standbys are lost. Only the leader knows them.
 func (h *Handler) DiscardedStrangers() map[fsm.GroupID][]string {
 	if l := h.leadership.Load(); l != nil {
 		return l.tracker.DiscardedStrangers()
@@ -130,7 +133,8 @@ func (h *Handler) CrowdedGroups() []fsm.GroupID {
 	return nil
 }
 
-// fillBytes returns the memory that the tables of all groups take.
+// fillBytes returns the memory that the tables of all groups take. On a follower, these are the series tables that it
+// prepares in case it is elected.
 func (h *Handler) fillBytes() float64 {
 	if l := h.leadership.Load(); l != nil {
 		return float64(l.merger.TableBytes())

@@ -26,7 +26,7 @@ func (h *Handler) AddSourceToState(ctx context.Context, id fsm.GroupID, source s
 // ForgetSource makes the leader forget a source and all its paths, and drops its buffered requests. An operator's
 // command calls it before removing the source from the replicated state. A source that is current or has buffered
 // requests must be silent, because its next request would bring it back. Requests that arrive during the call stay in
-// the buffer.
+// the buffer. A path is one remote_write entry of a server that has an entry for each node.
 func (h *Handler) ForgetSource(ctx context.Context, id fsm.GroupID, source string) error {
 	l, latest := h.leadership.Load(), h.standbys.LatestArrival()
 	state, _ := h.state.Group(id)

@@ -28,7 +28,8 @@ var knownSenders = [...]sender{
 	{product: "Telegraf", retriesRejected: true},
 }
 
-// senderOf returns what is known of the sender of a request.
+// senderOf returns what is known of the sender of a request. It goes by the User-Agent. An unknown sender gets the zero
+// value, and so is not assumed to retry.
 func senderOf(r *http.Request, forwarded bool) sender {
 	agent := r.UserAgent()
 	if forwarded && isUnnamedAgent(agent) {
@@ -43,7 +44,9 @@ func senderOf(r *http.Request, forwarded bool) sender {
 	return sender{}
 }
 
-// forwardedUserAgent returns the User-Agent with which a follower forwards a request.
+// forwardedUserAgent returns the User-Agent with which a follower forwards a request. An empty or Go's default
+// User-Agent becomes "unknown", because the leader would take it for an older node's, and assume that the sender keeps
+// retrying.
 func forwardedUserAgent(r *http.Request) string {
 	if isUnnamedAgent(r.UserAgent()) {
 		return "unknown"
@@ -51,4 +54,5 @@ func forwardedUserAgent(r *http.Request) string {
 	return r.UserAgent()
 }
 
+// isUnnamedAgent reports whether a User-Agent does not identify a program: it is empty, or Go's default.
 func isUnnamedAgent(agent string) bool { return agent == "" || strings.HasPrefix(agent, goUserAgent) }

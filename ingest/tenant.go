@@ -69,7 +69,8 @@ func readTenantHeader(r *http.Request, listed string, state route.TenantState) (
 
 // readAccountAndProject is readTenantHeader for AccountID or ProjectID. The tenant is normally named ACCOUNT:PROJECT.
 // But if the listed header's value alone gives the storage the same pair that the sender sent, that value is the name.
-// So tenants keep the names that they had before route.HeaderPair existed.
+// So tenants keep the names that they had before route.HeaderPair existed. state is used to look up the headers in
+// which the storage already gets that tenant.
 func readAccountAndProject(r *http.Request, listed string, state route.TenantState) (tenant, header string, err error) {
 	account, accountErr := readParameterOrHeader(r, "", headerAccount)
 	project, projectErr := readParameterOrHeader(r, "", headerProject)
