@@ -56,7 +56,8 @@ func (o Origin) batch() fsm.Batch {
 	return fsm.Batch{Group: o.Source.Group, Source: o.Source.Name, Epoch: o.Epoch, Protocol: o.Protocol, Flags: o.Flags}
 }
 
-// ProposeRequest proposes the batches that Cut has built for a request, unless the log already has them.
+// ProposeRequest proposes the batches that Cut has built for a request, unless the log already has them. It does not
+// wait for the commit. All batches get the same request id, by which the log recognizes a retry.
 func (l *Log) ProposeRequest(
 	ctx context.Context, rq *decode.Request, o Origin, parts []wire.Part,
 ) (proposed Batches, isDuplicate bool, err error) {

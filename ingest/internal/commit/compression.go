@@ -77,12 +77,17 @@ func (c *compression) takeBudget(bytes int) bool {
 	return c.backlogGrows(now) && c.cpu.AllowN(now, bytes)
 }
 
+// newPackedEntry encodes a batch in the most compact format that the cluster's feature level allows. At most one call
+// per core runs at a time, because each decodes a body.
 func (c *compression) newPackedEntry(b *fsm.Batch) []byte {
 	c.turns <- struct{}{}
 	defer func() { <-c.turns }()
 	return b.AppendForBacklog(nil, c.state.FeatureLevel())
 }
 
+// backlogGrows reports whether the oldest backlog is at least backlogAgeMin old and has grown since the previous check.
+// A storage is then down or too slow, and disk space is worth more than CPU. The answer is cached for
+// backlogCheckInterval, and is false below the feature level that introduced recompressed batches.
 func (c *compression) backlogGrows(now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -138,6 +138,7 @@ func (c *Counters) countsOf(s standby.Source) *sourceCounts {
 	return counts
 }
 
+// addRejected adds rejected samples by reason. It skips rejections without samples, such as those of exemplars.
 func (s *sourceCounts) addRejected(list decode.Rejections) {
 	for _, r := range list {
 		if r.Samples == 0 {
@@ -254,7 +255,8 @@ func (c *Counters) takeEntry(now time.Time) (entry []byte, isLast bool, err erro
 }
 
 // takeCountsForEntry removes up to about countersBytesMax of counts and returns them as a command. It never splits the
-// counts of one source. The caller holds mu.
+// counts of one source. The caller holds mu. The command gets the next sequence number, so that the state applies it
+// only once if it is proposed again.
 func (c *Counters) takeCountsForEntry(now time.Time) (change *fsm.Counters) {
 	size, groups := 0, make(map[fsm.GroupID]*fsm.GroupCounters)
 	groupOf := func(id fsm.GroupID) *fsm.GroupCounters {
@@ -289,6 +291,8 @@ func (c *Counters) takeCountsForEntry(now time.Time) (change *fsm.Counters) {
 	return change
 }
 
+// addToGroup adds the counts of the source name to g. Each deduplicated, duplicate or rejected sample also counts as
+// received, which keeps the state's equation true: received = accepted + deduplicated + duplicate + rejected.
 func (s *sourceCounts) addToGroup(g *fsm.GroupCounters, name string) {
 	received := s.deduplicated + s.duplicate
 	for reason, n := range s.rejected {

@@ -35,7 +35,8 @@ func (l *Log) ImportID(rq *decode.Request, parts []wire.Part) fsm.RequestID {
 	return batchID(rq, parts, l.now())
 }
 
-// HasLate reports whether the log has all parts already.
+// HasLate reports whether the log has all parts already. It goes by late.ID and the number of parts, not by the
+// samples.
 func (l *Log) HasLate(late Late) bool {
 	return l.state.PredictVerdict(fsm.Batch{RequestID: late.ID, Parts: uint32(len(late.Parts))}) == fsm.Duplicate
 }

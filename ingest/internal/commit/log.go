@@ -107,7 +107,8 @@ func Command[C command](ctx context.Context, l *Log, c C) error {
 type Batches []Future
 
 // Wait waits until the batches are committed, and returns how many of them the log has accepted as new. It returns
-// ErrCurrentChanged if their epoch is over.
+// ErrCurrentChanged if their epoch is over. Duplicates and copies of postponed samples (fsm.Noted) are neither errors
+// nor counted.
 func (list Batches) Wait(ctx context.Context) (accepted int, err error) {
 	for _, f := range list {
 		response, _, err := f.Wait(ctx)

@@ -13,6 +13,9 @@ type Watcher interface {
 	ObserveExcerpt(o Origin, part wire.Part, present int64)
 }
 
+// isWatched reports whether the Watcher, which looks for gaps, is shown batches of this origin. It sees live requests,
+// backfills and fills. It does not see batches with any other flag: copies of postponed samples, which are not
+// accepted, and batches with samples that are ahead of their source's clock.
 func (l *Log) isWatched(o Origin) bool {
 	const progress = fsm.FlagWithoutSource | fsm.FlagBackfill | fsm.FlagFill
 	return l.Watcher != nil && o.Flags&^progress == 0
