@@ -90,7 +90,8 @@ func (b *Budget) NewBuffer() *Buffer {
 const usualShare = 8
 
 // Reserve raises the buffer's reservation to at least n bytes in total. Call it before allocating the memory. It
-// returns false if the budget has no room.
+// returns false if the budget has no room. If a request of normal size finds no room, bodies that arrive slowly are
+// aborted, so that its retry can succeed.
 func (buf *Buffer) Reserve(n int64) bool {
 	more := n - buf.charged
 	if more <= 0 {

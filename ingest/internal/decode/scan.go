@@ -59,6 +59,8 @@ func (s *Scan) Raw() []byte { return s.decoded.Bytes }
 // Reserved returns how many bytes of the budget the scan takes.
 func (s *Scan) Reserved() int64 { return s.decoded.charged }
 
+// decompress decompresses the body into s.decoded. It checks the size that the body declares against the limit, and
+// reserves it in the budget, before it allocates anything.
 func (s *Scan) decompress(r *Request) error {
 	size, err := wire.DecodedLen(r.Body)
 	if err != nil {
@@ -76,6 +78,9 @@ func (s *Scan) decompress(r *Request) error {
 	return nil
 }
 
+// scanSeries parses and validates the decompressed body, and reserves the memory for the results. If memory is short,
+// it returns ErrOverloaded, so that the sender retries. If the request would not fit even into an empty budget, a retry
+// is useless, and it returns a *BodyError.
 func (s *Scan) scanSeries(r *Request) error {
 	// The memory of batches is not reserved, so the batches of one request must not be larger than the whole budget.
 	s.MaxStored, s.MaxParts = fsm.MaxBodyBytes, int(min(fsm.PartsMax, r.MaxInflightBytes/fsm.MaxBodyBytes))
@@ -106,7 +111,9 @@ const (
 	largeScansMax = 2
 )
 
-// reserveScanMemory reserves memory in the budget for the results of the scan, before that memory is allocated.
+// reserveScanMemory reserves memory in the budget for the results of the scan, before that memory is allocated. It
+// returns false if the budget has no room, or if the scan has become large while largeScansMax large scans are running:
+// they could otherwise use up the budget without any of them finishing.
 func (s *Scan) reserveScanMemory(bytes int64) bool {
 	total, large := s.decoded.charged+bytes, &s.decoded.budget.large
 	if !s.isLarge && total > int64(len(s.Raw()))+largeScanBytes {
@@ -121,6 +128,8 @@ func (s *Scan) reserveScanMemory(bytes int64) bool {
 // scanPooledMax is the size of the largest scan that is kept for another request.
 const scanPooledMax = 8 << 20
 
+// release returns the scan's memory to the budget, and the scan to the pool. A very large scan is left to the garbage
+// collector, because pooled memory is not charged to the budget.
 func (s *Scan) release() {
 	isHuge := s.decoded.charged > scanPooledMax
 	s.decoded.Release()
