@@ -27,6 +27,7 @@ const (
 // addresses is a set of hashes of `job` and `instance`. The value is true if the address may belong to a scrape target.
 type addresses map[uint64]bool
 
+// add adds the addresses of a request's valid series, until the set has addressesMax of them.
 func (a addresses) add(scan *decode.Scan) {
 	var labels []wire.Label
 	for i := range scan.Series {
@@ -38,6 +39,7 @@ func (a addresses) add(scan *decode.Scan) {
 	}
 }
 
+// targets returns a copy with only the addresses that may belong to scrape targets.
 func (a addresses) targets() addresses {
 	targets := maps.Clone(a)
 	maps.DeleteFunc(targets, func(_ uint64, isOfTarget bool) bool { return !isOfTarget })
@@ -72,7 +74,9 @@ type survey struct {
 }
 
 // compareAddresses searches a standby's buffered requests for at most surveyTime. isShared reports whether they contain
-// any of the wanted addresses. If they do not, hasMore reports whether the standby has more targets than len(wanted).
+// any of the wanted addresses. If they do not, hasMore reports whether the standby has more targets than len(wanted). A
+// shared address shows that the standby scrapes what the current source scrapes, and so can close its gap. The search
+// continues where the previous call for this standby stopped.
 func (e *Elector) compareAddresses(
 	ctx context.Context, source standby.Source, wanted addresses, o *decode.Options,
 ) (isShared, hasMore bool) {

@@ -23,7 +23,9 @@ type clockState interface {
 var _ clockState = (*fsm.FSM)(nil)
 
 // SetClocksBack corrects the times in the state that are ahead of the clocks of all active sources, as the tracker has
-// observed them. A failed command is proposed again at the next call.
+// observed them. A failed command is proposed again at the next call. A clock that was ahead leaves such times behind,
+// and correct samples would look old until real time caught up. It corrects each group's newest sample times, and the
+// log's clock if that is ahead of all groups. Below feature level 3, the command does not exist.
 func (e *Elector) SetClocksBack(ctx context.Context) {
 	state, canSetBack := e.deps.State.(clockState)
 	if !canSetBack || state.FeatureLevel() < fsm.Level3 {

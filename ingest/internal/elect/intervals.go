@@ -15,6 +15,8 @@ const learningTime = 2 * time.Minute
 
 // learnIntervals tells the tracker how often the current sources sent under earlier leaders. It reads the log once per
 // leadership, for all groups. If reading fails, the tracker learns the intervals from the next requests instead.
+// Without the intervals, a new leader could mistake the usual pause of a slow source for silence. Only batches of live
+// requests count, because the times of fills and backfills do not show when a source sends.
 func (e *Elector) learnIntervals(ctx context.Context) error {
 	select {
 	case e.learning <- struct{}{}:

@@ -55,6 +55,10 @@ func (e *Elector) readEnds(ctx context.Context, g *fsm.Group, p fsm.Period) (end
 	return ends, nil
 }
 
+// readEnd reads a spare path's buffered requests from the newest backwards, collects them in end.items, and records in
+// end.within which of their sample times lie inside p. Shards do not send in time order, so one old request does not
+// end the search. It stops after knownRequestsMax requests with nothing new, or at a request that is more than
+// shardSkew older than p.
 func (e *Elector) readEnd(ctx context.Context, end *pathEnd, p fsm.Period) error {
 	it := e.deps.Standbys.Before(end.source, math.MaxInt64)
 	for known := 0; it != nil && known < knownRequestsMax; it = e.deps.Standbys.Before(end.source, it.Arrived) {
@@ -117,7 +121,9 @@ func (e *Elector) changeOfPath(g *fsm.Group, to standby.Source) fsm.Switchover {
 }
 
 // checkSkip returns nil if a live request may be written. If a spare path has samples that the request's path has
-// skipped, it switches to that spare path first.
+// skipped, it switches to that spare path first. A server that restarts may have flushed its last samples through only
+// some of its paths, and they would be out of order after this request. A skip is suspected if the request's new
+// samples begin more than skipMin after the group's newest accepted sample.
 func (e *Elector) checkSkip(ctx context.Context, rq *decode.Request, epoch uint64) error {
 	if fsm.PathOf(rq.Source.Name) == "" {
 		return nil
@@ -200,6 +206,8 @@ func (e *Elector) examineSilentGroups(ctx context.Context, before map[fsm.GroupI
 	return examined
 }
 
+// examineGroup switches a silent group to a spare path that has samples missing from the log, so that the backfill
+// writes them. It reports whether there certainly is no such path. Otherwise the group is examined again later.
 func (e *Elector) examineGroup(ctx context.Context, id fsm.GroupID) (hasNothingMore bool) {
 	g, _ := e.deps.State.Group(id)
 	to, isFound, err := e.findPathWithMore(ctx, &g)

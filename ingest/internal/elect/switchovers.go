@@ -51,8 +51,9 @@ func (e *Elector) awaitOrWarn(ctx context.Context, p *proposedSwitchover) {
 	}
 }
 
-// proposeSwitchover asks the switchover rule which source of a group should be current. If that is another source, it proposes the
-// switchover to the log. Otherwise it returns nil.
+// proposeSwitchover asks the switchover rule which source of a group should be current. If that is another source, it
+// proposes the switchover to the log. Otherwise it returns nil. Before a new leader replaces a silent source, it learns
+// the sources' intervals from the log and asks again, because the silence may be a usual pause.
 func (e *Elector) proposeSwitchover(ctx context.Context, id fsm.GroupID) *proposedSwitchover {
 	current, _, _ := e.deps.State.Current(id)
 	change, due := e.deps.Tracker.DecideSwitchover(id, e.oldestArrivalIn(id))
@@ -65,13 +66,17 @@ func (e *Elector) proposeSwitchover(ctx context.Context, id fsm.GroupID) *propos
 	return e.proposeChange(change, current)
 }
 
+// oldestArrivalIn returns a function that looks up when the oldest buffered request of a source in the group arrived.
+// That tells the switchover rule how far back a backfill would reach.
 func (e *Elector) oldestArrivalIn(id fsm.GroupID) func(source string) (int64, bool) {
 	return func(source string) (int64, bool) {
 		return e.deps.Standbys.OldestArrival(standby.Source{Group: id, Name: source})
 	}
 }
 
-// proposeChange proposes a switchover away from the current source. It returns nil if that is not possible yet.
+// proposeChange proposes a switchover away from current, which is "" for a group's first source. It returns nil while a
+// new leader is still collecting the standby buffer from other nodes, because the backfill would be incomplete.
+// CutoffsFrom is the log index from which the switchover looks up what the old source has delivered.
 func (e *Elector) proposeChange(change fsm.Switchover, current string) *proposedSwitchover {
 	if current != "" {
 		select {
@@ -84,7 +89,8 @@ func (e *Elector) proposeChange(change fsm.Switchover, current string) *proposed
 	return &proposedSwitchover{change, commit.Propose(e.deps.Log, &change)}
 }
 
-// awaitSwitchover waits until a proposed switchover is applied, or until another one is applied instead.
+// awaitSwitchover waits until a proposed switchover is applied, or until another one is applied instead. If it was
+// applied, package merge is told to begin the backfill.
 func (e *Elector) awaitSwitchover(ctx context.Context, p *proposedSwitchover) error {
 	switch err := p.Wait(ctx); {
 	case errors.Is(err, fsm.ErrEpoch), errors.Is(err, fsm.ErrOverruled):
