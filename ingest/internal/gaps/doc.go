@@ -11,4 +11,22 @@
 //
 // The state has each group's interval and provisional gaps, so a healthy group costs no entry in the log. The next
 // leader resumes from these, at the group's newest accepted sample.
+//
+// # Terms
+//
+//   - group: the sources of one tenant that scrape the same targets, usually an HA pair.
+//   - source: one Prometheus server, or another remote-write sender.
+//   - current source: the source whose samples are stored. The other sources of its group are standbys.
+//   - batch: an entry of the Raft log (the log) with samples.
+//   - excerpt: samples that are written to the log apart from their request, such as a standby's samples that fill a
+//     hole.
+//   - gap: a time between two scrapes of a group that is longer than fsm.GapThreshold for its interval.
+//   - provisional gap: a gap that a lagging shard may still narrow or close. After that it is final, and is listed in
+//     the state.
+//   - silence: a time in which a group sends no requests although they would be accepted. It is recorded as a
+//     provisional gap without an end.
+//   - watched series: one of the few series from which a group's interval is learned.
+//   - present: the leader's estimate of the real time for a group. Like all sample times, it is in Unix milliseconds.
+//   - state: the replicated state of package fsm, which all nodes derive from the log.
+//   - feature level: the version of the log formats that the cluster may use. fsm.Level5 is level 5.
 package gaps

@@ -75,7 +75,9 @@ func New(d Deps) *Finder {
 	return f
 }
 
-// inherit restores a group from the replicated state.
+// inherit restores a group from the replicated state. It continues with the previous leader's interval and provisional
+// gaps. A gap that begins before now is attributed to highlander being unavailable (awayUntil), unless the previous
+// leader had already found the group silent for another reason.
 func inherit(known *fsm.Group, w *fsm.GapWatch, now time.Time) *group {
 	g := &group{id: known.ID, intervalEstimator: intervalEstimator{interval: w.Interval, hasUp: w.HasUp}, awayUntil: now.UnixMilli()}
 	g.usualPause = time.Duration(w.Interval) * time.Millisecond
@@ -102,6 +104,7 @@ func inherit(known *fsm.Group, w *fsm.GapWatch, now time.Time) *group {
 	return g
 }
 
+// findOrAdd returns a group, adding it if it is new. It copies the names, which may point into a request's memory.
 func (f *Finder) findOrAdd(id fsm.GroupID) *group {
 	f.mu.RLock()
 	g := f.groups[id]
@@ -118,7 +121,8 @@ func (f *Finder) findOrAdd(id fsm.GroupID) *group {
 	return g
 }
 
-// ObserveRequest implements commit.Watcher.
+// ObserveRequest implements commit.Watcher. It records the request's scrape times. If that gives the group its first
+// provisional gap, it wakes Run to commit the gap immediately.
 func (f *Finder) ObserveRequest(rq *decode.Request, present int64) {
 	if rq.Scan.Counts.Samples() == 0 {
 		return
@@ -133,7 +137,8 @@ func (f *Finder) ObserveRequest(rq *decode.Request, present int64) {
 	}
 }
 
-// ObserveExcerpt implements commit.Watcher.
+// ObserveExcerpt implements commit.Watcher. The excerpt's scrapes count like those of a request, so fills can prevent
+// or narrow a gap.
 func (f *Finder) ObserveExcerpt(o commit.Origin, part wire.Part, present int64) {
 	f.findOrAdd(o.Source.Group).observeExcerpt(part, o.Protocol, present, f.deps.Now())
 }
@@ -155,7 +160,7 @@ func (f *Finder) Run(ctx context.Context) {
 }
 
 // Update advances each group's timers by passed, and commits the changes. Failed commands are proposed again at the
-// next call.
+// next call. Below feature level 5, the log has no such commands, and the changes are discarded.
 func (f *Finder) Update(ctx context.Context, passed time.Duration) {
 	f.mu.RLock()
 	groups := slices.Collect(maps.Values(f.groups))
@@ -192,7 +197,8 @@ func (f *Finder) Update(ctx context.Context, passed time.Duration) {
 }
 
 // updateGroup advances the group's timers, and queues the commands that are due in f.unsent, unless earlier commands of
-// the group are still queued.
+// the group are still queued. One command updates the group's interval and gaps, and another closes the parts of final
+// gaps for which samples have arrived after all.
 func (f *Finder) updateGroup(g *group, passed time.Duration) {
 	known, exists := f.deps.State.GapWatch(g.id)
 	isRejected := f.deps.Gate(g.id) != nil
@@ -225,7 +231,8 @@ func (f *Finder) updateGroup(g *group, passed time.Duration) {
 	}
 }
 
-// differs reports whether committing w would change the state, which currently has known.
+// differs reports whether committing w would change the state, which currently has known. Provisional gaps are compared
+// only by their periods, and HasUp matters only once there is an interval, so a healthy group causes no entries.
 func differs(w, known *fsm.GapWatch) bool {
 	if w.Interval != known.Interval || len(w.Final) > 0 {
 		return true

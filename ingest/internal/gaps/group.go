@@ -80,7 +80,9 @@ type group struct {
 }
 
 // observeRequest records a request of the current source. It returns true if the group had no provisional gap before
-// the request, and has one now.
+// the request, and has one now. The scrape times come from `up` if the group has that metric, and otherwise from all
+// series. They open or narrow gaps, and update the group's interval. A request that is older than the end of a
+// provisional gap shows a lagging shard, which keeps that gap provisional.
 func (g *group) observeRequest(source string, rq *wire.Request, labels wire.Labels, present int64, now time.Time) bool {
 	var fewScrapes [64]scrape
 	var fewTimes [64]int64
@@ -127,7 +129,8 @@ func (g *group) observeRequest(source string, rq *wire.Request, labels wire.Labe
 	return !hadGaps && len(g.provisional) > 0
 }
 
-// needsAllTimes reports whether each sample of a request must be read, in a group without `up`.
+// needsAllTimes reports whether each sample of a request must be read, in a group without `up`. That is expensive, so
+// otherwise only the request's oldest and newest times are used.
 func (g *group) needsAllTimes(counts wire.Counts) bool {
 	if g.isLearning() {
 		return true
@@ -139,7 +142,8 @@ func (g *group) needsAllTimes(counts wire.Counts) bool {
 }
 
 // endPause is called when a request arrives, and updates usualPause from the pause before it. A long pause decays to
-// zero in ten times its length. An outage counts only as the longest pause that would not be a gap.
+// zero in ten times its length. An outage counts only as the longest pause that would not be a gap. usualPause
+// determines how long the group may be quiet before it counts as silent.
 func (g *group) endPause() {
 	longest := time.Duration(fsm.GapThreshold(g.interval))*time.Millisecond + g.span
 	g.usualPause = max(min(g.quiet, longest), g.usualPause-g.quiet/10)
@@ -161,7 +165,9 @@ func (g *group) observeExcerpt(part wire.Part, protocol wire.Protocol, present i
 	}
 }
 
-// addScrapes records scrapes at the given times, which must be in ascending order.
+// addScrapes records scrapes at the given times, which must be in ascending order. A scrape that is newer than all
+// others may open a gap, and an older one may narrow a gap. Times that are more than fsm.FutureMax after present come
+// from a wrong clock, and are ignored.
 func (g *group) addScrapes(times []int64, present int64, now time.Time) {
 	latestValid := present + fsm.FutureMax.Milliseconds()
 	if g.newest > latestValid+fsm.FutureMax.Milliseconds() { // the clocks were set back
@@ -181,7 +187,8 @@ func (g *group) addScrapes(times []int64, present int64, now time.Time) {
 	}
 }
 
-// advance records a scrape that is newer than all others. If it is much newer, the time between them is a gap.
+// advance records a scrape that is newer than all others. If it is much newer, the time between them is a gap. A group
+// without an interval only remembers that time as idle; see reviewIdle.
 func (g *group) advance(to int64, now time.Time) {
 	p := fsm.Period{From: g.newest, To: to}
 	g.newest = to
@@ -208,6 +215,8 @@ func (g *group) advance(to int64, now time.Time) {
 	g.addProvisional(provisionalGap{Period: p, interval: g.interval, cause: g.causeAt(p.From), changed: now})
 }
 
+// addProvisional adds a gap. If the list is full, it extends the last gap to the new one's end instead, which
+// overstates what is missing but hides nothing.
 func (g *group) addProvisional(gap provisionalGap) {
 	if len(g.provisional) == provisionalMax {
 		g.provisional[provisionalMax-1].To = gap.To
@@ -268,6 +277,8 @@ func (g *group) narrow(t int64, now time.Time) {
 }
 
 // addCovered records a scrape inside a gap that is already final, for example from a shard that was stuck for minutes.
+// Scrapes that are too close to have a gap between them are joined into one period, which the next update closes in the
+// state.
 func (g *group) addCovered(t int64) {
 	near := fsm.GapThreshold(g.interval)
 	for i := range g.covered {
@@ -302,7 +313,8 @@ func (g *group) advanceTimers(passed time.Duration, isRejected bool, now time.Ti
 	}
 }
 
-// watchCommand returns the command that brings the state up to date.
+// watchCommand returns the command that brings the state up to date. It has the group's interval, its final and
+// provisional gaps up to the limits of one command, and a record without an end if the group is silent.
 func (g *group) watchCommand(now time.Time) fsm.GapWatch {
 	w := fsm.GapWatch{Group: g.id, Interval: g.interval, HasUp: g.hasUp, Time: now.UnixMilli()}
 	for _, h := range g.provisional {
@@ -322,7 +334,8 @@ func (g *group) watchCommand(now time.Time) fsm.GapWatch {
 	return w
 }
 
-// markListed moves gaps that are being committed as final from g.provisional to g.listed.
+// markListed moves gaps that are being committed as final from g.provisional to g.listed. g.listed keeps the latest
+// listedMax of them, so that a scrape that arrives very late can still close a part of one.
 func (g *group) markListed(final []fsm.GapRecord) {
 	for i := range final {
 		p := final[i].Period

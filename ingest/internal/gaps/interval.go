@@ -42,6 +42,7 @@ type intervalEstimator struct {
 // isLearning reports whether no watched series has a known interval. r.interval is then an earlier estimate, or 0.
 func (r *intervalEstimator) isLearning() bool { return r.shortest() == 0 }
 
+// shortest returns the shortest known interval of the watched series, or 0 if none is known.
 func (r *intervalEstimator) shortest() (interval int64) {
 	for i := range r.watched {
 		if w := &r.watched[i]; w.interval > 0 && (interval == 0 || w.interval < interval) {
@@ -51,6 +52,8 @@ func (r *intervalEstimator) shortest() (interval int64) {
 	return interval
 }
 
+// setHasUp records whether the group has the metric `up`. That decides which series are watched, so a change discards
+// the watched series.
 func (r *intervalEstimator) setHasUp(hasUp bool) {
 	if r.hasUp != hasUp {
 		r.hasUp = hasUp
@@ -61,6 +64,7 @@ func (r *intervalEstimator) setHasUp(hasUp bool) {
 // seriesFilter is a bit set, indexed by the lowest ten bits of a series' hash. A nil filter matches all series.
 type seriesFilter [16]uint64
 
+// mayHave reports whether the series with this hash may be in the filter. It can be true for other series too.
 func (f *seriesFilter) mayHave(series uint64) bool {
 	return f == nil || f[series>>6&15]>>(series&63)&1 != 0
 }
@@ -80,7 +84,8 @@ func (r *intervalEstimator) wanted() *seriesFilter {
 }
 
 // learn updates the interval from the samples of a request that arrived at now. newest is the time of the group's
-// newest scrape.
+// newest scrape. It watches new series while there is room, and drops those that have ended or stopped. A change of up
+// to a tenth is ignored, because each new interval costs a log entry.
 func (r *intervalEstimator) learn(source string, scrapes []scrape, newest int64, now time.Time) {
 	for _, s := range scrapes {
 		i := slices.IndexFunc(r.watched, func(w watched) bool { return w.series == s.series && w.source == source })
@@ -119,7 +124,9 @@ func (r *intervalEstimator) findReturned(scrapes []scrape) int64 {
 	return 0
 }
 
-// addSample records a sample of w, and sets w.interval once enough samples were equally far apart.
+// addSample records a sample of w, and sets w.interval once enough samples were equally far apart. Samples that arrive
+// much faster than their timestamps advance are an import of old data, and set no interval: nothing suggests that more
+// will follow.
 func (r *intervalEstimator) addSample(w *watched, at int64, now time.Time) {
 	step := at - w.last
 	if step <= 0 {

@@ -51,6 +51,8 @@ func readScrapes(scrapes []scrape, rq *wire.Request, labels wire.Labels, isOnlyU
 	return scrapes, rest
 }
 
+// addsNoTime reports whether all samples of s have the time of the last sample in scrapes, which s then only repeats. A
+// stale marker does not count as that last sample, because its time is not used as a scrape.
 func addsNoTime(scrapes []scrape, s *wire.Series) bool {
 	if len(scrapes) == 0 {
 		return false
