@@ -70,7 +70,8 @@ func (m *Merger) newBackfilled(s *switchover, it *standby.Item) *backfilled {
 	return &backfilled{write: write{Request: rq, item: it, epoch: s.change.Epoch, flags: fsm.FlagBackfill, switchover: s}}
 }
 
-// readAhead does the work for a request that does not depend on the requests before it.
+// readAhead does the work for a request that does not depend on the requests before it. It reads the body and, if
+// memory is plentiful, checks whether the cutoffs drop all its samples. Such a request is only counted later.
 func (m *Merger) readAhead(b *backfilled) {
 	if b.Body, b.err = m.deps.Standbys.Read(b.item); b.err != nil {
 		b.err = &decode.BodyError{Reason: b.err.Error()}
@@ -90,7 +91,9 @@ type backfillRound struct {
 	bytes    int64
 }
 
-// add proposes a request. If the round has no room for it, it finishes the round first.
+// add takes a request through the cutoffs and proposes the remaining samples. If the round has no room for the request,
+// it finishes the round first. A request that the cutoffs cover joins the round only to be counted, unless a series
+// that is pushed to both sources goes back in time in it: the old source may not have had that sample.
 func (r *backfillRound) add(ctx context.Context, b *backfilled) error {
 	defer b.Release()
 	if b.isCovered {
@@ -139,6 +142,8 @@ func (r *backfillRound) add(ctx context.Context, b *backfilled) error {
 	return nil
 }
 
+// dropUnreadable removes a damaged or invalid request from the standby buffer. A retry cannot succeed, so keeping the
+// request would block the backfill forever.
 func (r *backfillRound) dropUnreadable(b *backfilled) {
 	d := r.m.deps
 	if d.Standbys.Remove(b.item, false) {
@@ -150,6 +155,9 @@ func (r *backfillRound) dropUnreadable(b *backfilled) {
 	}
 }
 
+// hasRoomFor reports whether b may be written together with the round's requests. The round must stay within its size
+// limits, and b must share no series with it: if one proposal failed and a later one succeeded, that series would be
+// out of order.
 func (r *backfillRound) hasRoomFor(b *backfilled) bool {
 	if len(r.requests) > 0 && (len(r.requests) == roundMax || r.bytes+b.Scan.Reserved() > roundBytesMax) {
 		return false

@@ -10,7 +10,8 @@ import (
 // The requests of a spare path are not counted: they are copies that exist only for highlander, so dropping them is not
 // a saving.
 
-// countDropped counts the samples of requests that were dropped from the buffer.
+// countDropped counts the samples of requests that were dropped from the buffer. Each sample is counted under the
+// outcome in its request's tally. The requests of a spare path are only copies, and are not counted.
 func (m *Merger) countDropped(s standby.Source, items []*standby.Item) {
 	if len(items) == 0 || m.deps.Tracker.IsSpare(s.Group, s.Name) {
 		return
@@ -27,7 +28,9 @@ func (m *Merger) countDropped(s standby.Source, items []*standby.Item) {
 	m.recordWithheldBacklog(s, sum[standby.OldBacklog])
 }
 
-// countBackfilled counts the samples of a request that a backfill has taken out of the buffer.
+// countBackfilled counts the samples of a request that a backfill has taken out of the buffer. The group's own counters
+// have these samples too, as accepted or deduplicated, so it also reports the overlap. A request of another path of the
+// same server is not a standby's, and gets no outcomes.
 func (m *Merger) countBackfilled(b *backfilled) {
 	id := b.Source.Group
 	if b.switchover.change.Reason == fsm.ReasonPath || b.item.IsCopy {
@@ -37,7 +40,7 @@ func (m *Merger) countBackfilled(b *backfilled) {
 	samples := b.stored + b.deduplicated
 	b.item.Tally.AddStoredApart(b.stored)
 	outcomes := b.item.Tally.Close(samples, m.whyUnexamined(id))
-	filled := outcomes[standby.Stored] - min(b.stored, outcomes[standby.Stored])
+	filled := outcomes[standby.Stored] - min(b.stored, outcomes[standby.Stored]) // stored before the backfill
 	m.deps.Counters.AddOutcomes(id, outcomes, samples+filled)
 }
 

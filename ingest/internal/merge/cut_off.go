@@ -27,7 +27,8 @@ type cutOffs struct {
 	groups map[fsm.GroupID]CutOff
 }
 
-// recordCutOff adds to the CutOff of a source's group.
+// recordCutOff records, for the status, that samples of a source were dropped without evidence that they are
+// duplicates. It logs a warning when the group gets its CutOff.
 func (m *Merger) recordCutOff(source standby.Source, samples uint64) {
 	if samples == 0 {
 		return
@@ -47,8 +48,9 @@ func (m *Merger) recordCutOff(source standby.Source, samples uint64) {
 	c.groups[id] = CutOff{Source: server, Samples: c.groups[id].Samples + samples, at: m.deps.Now()}
 }
 
-// recordWithheldBacklog is recordCutOff for samples with the outcome standby.OldBacklog. Their source may have been found
-// to be a replica while they waited in the buffer.
+// recordWithheldBacklog is recordCutOff for a standby's samples that were too old for the table to judge
+// (standby.OldBacklog). It ignores them if their source was found to be a replica while they waited in the buffer,
+// because the current source has then scraped the same targets.
 func (m *Merger) recordWithheldBacklog(source standby.Source, samples uint64) {
 	if samples > 0 && !m.tables.isKnownReplica(source.Group, fsm.ServerOf(source.Name)) {
 		m.recordCutOff(source, samples)
@@ -62,7 +64,8 @@ func (f *tables) isKnownReplica(id fsm.GroupID, server string) bool {
 	return f.groups[id] != nil && slices.Contains(f.groups[id].replicas, server)
 }
 
-// forgetOfReplicas removes the group's CutOff if its source has turned out to be a replica.
+// forgetOfReplicas removes the group's CutOff if its source has turned out to be a replica. The dropped samples were
+// then duplicates, and there is no loss to report.
 func (c *cutOffs) forgetOfReplicas(id fsm.GroupID, replicas []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

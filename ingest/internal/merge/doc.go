@@ -22,6 +22,41 @@
 //	table_upkeep.go   the background work, which writes the fills for which the current source is overdue
 //	table_status.go   what the operator and the switchover rule learn from a table
 //	table_late.go     connects the tables with package latebatch
+//	table_ends.go     encodes the stale markers that end filled series
+//	count.go          counts the samples of requests that leave the standby buffer
+//
+// # Terms
+//
+//   - group: the sources of one tenant that scrape the same targets, usually an HA pair.
+//   - source: one Prometheus server, or another remote-write sender.
+//   - current source: the source whose samples are stored. The other sources of its group are standbys.
+//   - standby buffer: the standbys' recent requests, which are kept on disk. A live request has not gone through it.
+//   - path: one remote_write entry of a server that has an entry for each node. Each path is a separate source.
+//   - spare path: a path other than the one in use for its server. Its requests are only buffered.
+//   - replica: a source that scrapes the same targets as the current source. An unrelated source shares none.
+//   - switchover: a change of the current source. It begins the group's next epoch.
+//   - cutoff: the time up to which the old source has delivered a series. The new source's samples up to it are dropped
+//     as deduplicated.
+//   - backfill: writing the new current source's buffered requests to the log after a switchover.
+//   - batch: an entry of the Raft log (the log) with samples.
+//   - late batch: a batch with samples that are older than samples of its group that the log already has.
+//   - fill: a standby's sample that is stored because the current source has none for that time (a hole).
+//   - table: what package fill knows about each series of a group, to decide on fills.
+//   - held sample: a standby's sample that the table keeps track of until it is known whether it becomes a fill.
+//   - postponed sample: a stale marker or `up` = 0 of the current source that waits for a standby's scrape, which may
+//     replace it.
+//   - Own: a fill.Own, which has samples of the current source that are written apart from the rest of their request.
+//   - upkeep: the background work for one table.
+//   - obstacle: a reason why a request must wait briefly and then try its table again.
+//   - round: buffered requests or fills that share no series, and are written together. A round of scrapes is one
+//     scrape of each target.
+//   - pinned: an operator has fixed the group's current source. Such a group gets no fills.
+//   - tally: the counts of what has become of a buffered request's samples (standby.Tally).
+//   - scan: a decoded request body.
+//   - margin: the last minutes of the log, which are kept for switchovers (the setting standby.margin).
+//   - tracker: the leader's record of when each source sends, how new its samples are, and what its clock shows.
+//   - state: the replicated state of package fsm, which all nodes derive from the log.
+//   - feature level: the version of the log formats that the cluster may use. fsm.Level5 is level 5.
 //
 // # Invariants
 //

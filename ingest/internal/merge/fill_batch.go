@@ -27,6 +27,8 @@ type fillBatch struct {
 	bodies [][]byte // remote write 2.0, each with its own symbols
 }
 
+// of returns the batch for an origin, creating it if necessary. A log entry has a single source, protocol and set of
+// flags, so fills that differ in these cannot share one.
 func (bs *fillBatches) of(origin commit.Origin) *fillBatch {
 	if i := slices.IndexFunc(bs.list, func(b *fillBatch) bool { return b.origin == origin }); i >= 0 {
 		return bs.list[i]
@@ -35,7 +37,9 @@ func (bs *fillBatches) of(origin commit.Origin) *fillBatch {
 	return bs.list[len(bs.list)-1]
 }
 
-// add copies samples from a scanned body. Their Series field is an index into that body.
+// add copies the listed samples from a scanned body into the batch for origin. Their Series field is an index into that
+// body. A remote write 1.0 series with a single sample is copied as it is, and other series are encoded again without
+// their other samples. For a fill with IsEnd, a stale marker is written instead.
 func (bs *fillBatches) add(origin commit.Origin, scan *wire.Request, list []fill.Fill) error {
 	b := bs.of(origin)
 	var pick []int32
@@ -70,6 +74,8 @@ func (bs *fillBatches) add(origin commit.Origin, scan *wire.Request, list []fill
 	return b.addParts(parts)
 }
 
+// addParts adds compressed bodies to the batch. Remote write 1.0 messages are joined by concatenation. Those of 2.0
+// each have their own symbol table, so they are kept apart until parts merges them.
 func (b *fillBatch) addParts(parts []wire.Part) error {
 	for _, part := range parts {
 		if b.origin.Protocol == wire.V2 {
@@ -85,7 +91,7 @@ func (b *fillBatch) addParts(parts []wire.Part) error {
 	return nil
 }
 
-// parts returns the bodies of the batch's entries.
+// parts joins the collected fills into one message, and cuts it into compressed bodies that each fit into a log entry.
 func (b *fillBatch) parts() (parts []wire.Part, err error) {
 	if len(b.bodies) > 0 {
 		var merged []byte
@@ -106,6 +112,8 @@ func (b *fillBatch) parts() (parts []wire.Part, err error) {
 	return parts, nil
 }
 
+// propose proposes all collected fills, without waiting for the commit. After an error, some of them may have been
+// proposed.
 func (bs *fillBatches) propose(log *commit.Log) (proposed commit.Batches, err error) {
 	for _, b := range bs.list {
 		parts, err := b.parts()

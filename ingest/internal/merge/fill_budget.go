@@ -23,13 +23,15 @@ type fillBudget struct {
 	isSuspended bool
 }
 
-// spend records time that has gone into fills.
+// spend records time that has gone into fills. If the debt exceeds fillDebtMax, fills are suspended, so that the
+// current source can catch up.
 func (b *fillBudget) spend(d time.Duration) {
 	b.debt += d
 	b.isSuspended = b.isSuspended || b.debt > fillDebtMax
 }
 
-// advance is called for each request of the current source, with the newest sample time of that source.
+// advance is called for each request of the current source, with the newest sample time of that source. It credits the
+// sample time that has passed since the previous call, up to an hour.
 func (b *fillBudget) advance(clock int64, now time.Time) {
 	if b.clock != 0 && clock > b.clock {
 		b.credit(time.Duration(min(clock-b.clock, time.Hour.Milliseconds())) * time.Millisecond)
@@ -46,6 +48,8 @@ func (b *fillBudget) creditIfIdle(now time.Time) {
 	}
 }
 
+// credit pays off debt with half of the time that has passed, which is the share that fills may take. Suspended fills
+// resume once the debt is down to half of fillDebtMax.
 func (b *fillBudget) credit(passed time.Duration) {
 	b.debt = max(0, b.debt-passed/2)
 	b.isSuspended = b.isSuspended && b.debt > fillDebtMax/2

@@ -55,7 +55,8 @@ func (c *fillCache) find(key fill.Holder) *slicedRequest {
 }
 
 // recordDecode counts a decode of a request, and slices the request if it has been decoded often enough and there is
-// room. It must be called before any sample is dropped from scan.
+// room. It must be called before any sample is dropped from scan. Later fills from a sliced request decode only the few
+// series around them. limit is the size in bytes that the caches of all groups may reach.
 func (c *fillCache) recordDecode(key fill.Holder, scan *wire.Request, limit int64) {
 	if c.requests == nil {
 		c.requests = map[fill.Holder]*slicedRequest{}
@@ -72,7 +73,7 @@ func (c *fillCache) recordDecode(key fill.Holder, scan *wire.Request, limit int6
 	if isSliced := r.slice(scan); isSliced {
 		c.used.Add(r.bytes())
 	} else {
-		r.decodes = math.MinInt32
+		r.decodes = math.MinInt32 // so that slicing is not tried again
 	}
 }
 
@@ -132,6 +133,7 @@ func (c *fillCache) forEachSlice(r *slicedRequest, list []fill.Fill, use func(*w
 	return nil
 }
 
+// decodeSlice decodes the slice with the given number into c.scan, which is valid until the next call.
 func (c *fillCache) decodeSlice(r *slicedRequest, slice int) (err error) {
 	var start int32
 	if slice > 0 {
@@ -144,7 +146,8 @@ func (c *fillCache) decodeSlice(r *slicedRequest, slice int) (err error) {
 	return c.scan.Scan(c.raw, r.protocol, wire.Labels{})
 }
 
-// keepOnlyHeld forgets the requests of which a table holds no sample any more. If t is nil, it forgets all requests.
+// keepOnlyHeld forgets the requests of which a table holds no sample any more. If t is nil, it forgets all requests. No
+// further fill can come from such a request, so its memory goes back to the budget that all groups share.
 func (c *fillCache) keepOnlyHeld(t *fill.Table) {
 	if len(c.requests) == 0 {
 		return

@@ -45,6 +45,10 @@ func (f *tables) write(ctx context.Context, g *groupTable, list []fill.Fill, lim
 	return nil
 }
 
+// writeRound commits fills that have no series in common, and counts them in the tallies of their requests. With a
+// limit, the fills from a standby's request are optional: they are skipped if the limit has passed since began, or if
+// the request cannot be read. The current source's own samples, and fills that replace one of its samples, are never
+// optional, because skipping them would lose data.
 func (f *tables) writeRound(ctx context.Context, g *groupTable, list []fill.Fill, began time.Time, limit time.Duration) error {
 	batches := fillBatches{options: f.deps.Options().Decode}
 	var buffered [][]fill.Fill // those of standbys that are proposed
@@ -99,7 +103,9 @@ func groupByRequest(list []fill.Fill) (byRequest [][]fill.Fill) {
 	return byRequest
 }
 
-// collect adds the fills of one request to the batches.
+// collect adds the fills of one request to the batches. It takes them from the cache of sliced requests if possible,
+// and otherwise decodes the whole request, waiting up to a second for memory. The current source's own samples are
+// written as ordinary batches, not as fills.
 func (f *tables) collect(g *groupTable, batches *fillBatches, list []fill.Fill) error {
 	first := list[0]
 	origin := commit.Origin{Source: standby.Source{Group: g.id, Name: first.Source}, Epoch: g.epoch, Flags: fsm.FlagFill}
@@ -128,7 +134,8 @@ func (f *tables) collect(g *groupTable, batches *fillBatches, list []fill.Fill) 
 	return add(&rq.Scan.Request, list)
 }
 
-// decodeFor decodes the request that contains a fill. The caller releases it.
+// decodeFor decodes the request that contains a fill. The caller releases it. That is a buffered request of a standby
+// or, if sample.Own is set, a part of a request of the current source that is kept in memory.
 func (f *tables) decodeFor(id fsm.GroupID, sample fill.Fill) (*decode.Request, error) {
 	if sample.Own == nil {
 		return f.decode(id, sample.Source, sample.Item)

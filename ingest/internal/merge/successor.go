@@ -18,7 +18,10 @@ import (
 // roundWaitMax is how long a backfill waits for the new source's buffered requests to cover a whole round of scrapes.
 const roundWaitMax = 2 * time.Minute
 
-// compareSuccessor sets s.succession. It returns false if the switchover is over.
+// compareSuccessor finds out whether the new current source is a replica of the former one, and stores the verdict in
+// s.succession. Only a source that is shown to be unrelated is backfilled without cutoffs. If the verdict needs a whole
+// round of scrapes, compareSuccessor waits up to roundWaitMax for more requests, and closes s.awaitsRound so that live
+// requests are buffered meanwhile. It returns false if the switchover is over.
 func (m *Merger) compareSuccessor(ctx context.Context, s *switchover) bool {
 	defer close(s.compared)
 	isSameServer := fsm.ServerOf(s.change.From) == fsm.ServerOf(s.change.To)
@@ -54,7 +57,8 @@ type comparison struct {
 }
 
 // advance compares the requests that have arrived since its last call. A replica is usually known already, or is
-// recognized by its first request.
+// recognized by its first request. advance returns the verdict so far, which is fill.NoEvidence if the group has no
+// table.
 func (c *comparison) advance(ctx context.Context) fill.Succession {
 	verdict := fill.NoEvidence
 	judge := func(t *fill.Table) { verdict = t.JudgeSuccessor(c.successor) }
@@ -81,6 +85,8 @@ func (c *comparison) advance(ctx context.Context) fill.Succession {
 	return verdict
 }
 
+// withTable calls use with the group's table locked, after waiting for the table to be built. It reports whether there
+// was a table to use.
 func (c *comparison) withTable(ctx context.Context, use func(*fill.Table)) (hasTable bool) {
 	g := c.m.tables.find(c.source.Group)
 	if g == nil || c.m.tables.acquireTable(ctx, g) != nil {
@@ -96,10 +102,13 @@ func (c *comparison) withTable(ctx context.Context, use func(*fill.Table)) (hasT
 // isAwaitingRound reports whether the backfill waits for more requests of the new source, to compare it.
 func (s *switchover) isAwaitingRound() bool { return isClosed(s.awaitsRound) && !isClosed(s.compared) }
 
+// isOfUnrelated reports whether the new source is known not to be a replica. No cutoffs apply to it then, because the
+// former source has delivered none of its samples.
 func (s *switchover) isOfUnrelated() bool { return s.succession == fill.OfUnrelated }
 
 // backfillUnrelated is backfill for a sender that is not a replica. Fills and late batches have already stored a part
-// of its requests.
+// of its requests. So it waits for the late batches that are being written, looks up the buffered samples in the log,
+// and writes only the missing ones.
 func (m *Merger) backfillUnrelated(ctx context.Context, s *switchover, items []*standby.Item) (err error) {
 	defer func() { s.unlogged = nil }()
 	if err := m.tables.late.AwaitWrites(ctx); err != nil {

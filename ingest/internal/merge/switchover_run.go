@@ -62,7 +62,8 @@ func (m *Merger) buildCutoffs(ctx context.Context, s *switchover) bool {
 	return false
 }
 
-// readCutoffs takes the cutoffs from the group's table, and reads the log for whatever the table does not cover.
+// readCutoffs takes the cutoffs from the group's table, and reads the log for whatever the table does not cover. If the
+// log is no longer kept for this switchover, all series get the single cutoff that the state has recorded.
 func (m *Merger) readCutoffs(ctx context.Context, s *switchover) (*cutoff.Cutoffs, error) {
 	id := s.source.Group
 	options := m.deps.Options()
@@ -110,7 +111,8 @@ func (m *Merger) readCutoffs(ctx context.Context, s *switchover) (*cutoff.Cutoff
 }
 
 // backfillSource writes the new source's buffered requests into the log, and then admits live requests. It returns
-// false if the log rejects the requests because another source has become current, or if ctx is done.
+// false if the log rejects the requests because another source has become current, or if ctx is done. Other failures
+// are retried indefinitely, with a growing pause.
 func (m *Merger) backfillSource(ctx context.Context, s *switchover) bool {
 	admitLiveRequests := func() {
 		s.liveAt = m.deps.Now()
@@ -170,7 +172,10 @@ func (m *Merger) logSwitchover(s *switchover) {
 		"deduplicated", s.total.Deduplicated, "largest_gap_ms", s.cutoffs.LargestGap(), "series", s.cutoffs.Series())
 }
 
-// endCutoffs ends the cutoffs when they are no longer needed. A command that fails is proposed again at the next check.
+// endCutoffs runs after the backfill, and returns when the switchover is no longer open in the state. It proposes the
+// end of the cutoffs once they are not needed: the new source is unrelated or has passed them, or they come from a
+// wrong clock. If that takes too long, it releases only the log, and the cutoffs stay in memory. A command that fails
+// is proposed again at the next check.
 func (m *Merger) endCutoffs(ctx context.Context, s *switchover) {
 	for ticks := time.Tick(checkInterval); ; {
 		now := m.deps.Now()
@@ -199,7 +204,8 @@ func (m *Merger) endCutoffs(ctx context.Context, s *switchover) {
 }
 
 // hasPassedCutoffs reports whether a live request has had its newest sample above all cutoffs, and the same was true of
-// every live request during the last margin.
+// every live request during the last margin. The new source's slower shards are then assumed to have no duplicates
+// left, so the cutoffs can end.
 func (s *switchover) hasPassedCutoffs(now time.Time) bool {
 	return s.passed.Load() && now.Sub(*s.needed.Load()) >= s.margin
 }

@@ -72,7 +72,8 @@ func newSwitchovers(state State) *switchovers {
 // before.
 func (m *Merger) StartSwitchover(id fsm.GroupID) bool { return m.switchovers.findOrStart(id) != nil }
 
-// findOrStart returns the unfinished switchover of a group, or nil if there is none.
+// findOrStart returns the unfinished switchover of a group, or nil if there is none. If the state shows one that this
+// leader has not seen yet, it starts it.
 func (m *switchovers) findOrStart(id fsm.GroupID) *switchover {
 	state, open := m.state.OpenSwitchover(id)
 	if !open {
@@ -87,6 +88,9 @@ func (m *switchovers) findOrStart(id fsm.GroupID) *switchover {
 	return m.start(id)
 }
 
+// start registers the switchover that the state shows as open for a group, and queues it for Merger.Run. An earlier
+// switchover of the group is told that it was replaced. If there is no new switchover after all, start returns the
+// registered one, which may be nil.
 func (m *switchovers) start(id fsm.GroupID) *switchover {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -154,6 +158,9 @@ func (m *Merger) AwaitTurn(ctx context.Context, rq *decode.Request, epoch uint64
 	return Turn{epoch: epoch, switchover: s, hasSource: true}, err
 }
 
+// awaitBackfill waits until the group's backfill has ended, and returns the switchover whose cutoffs apply to rq, or
+// nil if none is open. It returns commit.ErrCurrentChanged if rq must be routed again: the group has switched over
+// again, or the backfill cannot begin until more of the source's requests are buffered.
 func (m *switchovers) awaitBackfill(ctx context.Context, rq *decode.Request, epoch uint64) (*switchover, error) {
 	s := m.findOrStart(rq.Source.Group)
 	if s == nil {
@@ -195,7 +202,8 @@ func (s *switchover) recordLiveRequest(c wire.Counts, now time.Time) (needsCutof
 	return c.MinTime <= s.cutoffs.Highest() || isMeasuring
 }
 
-// figures returns what a request adds to the group's history: its counts, and the largest gap if that has grown.
+// figures returns what a request adds to the group's history: its counts, and the largest gap if that has grown. The
+// gap is the longest time, among all series, from the old source's last sample to the new source's first.
 func (s *switchover) figures(backfilled, deduplicated uint64) fsm.SwitchoverCounters {
 	added := fsm.SwitchoverCounters{Epoch: s.change.Epoch, Backfilled: backfilled, Deduplicated: deduplicated}
 	if gap := s.cutoffs.LargestGap(); s.gapCounted.Swap(gap) != gap {

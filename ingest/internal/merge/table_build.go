@@ -45,7 +45,8 @@ func (f *tables) run(ctx context.Context) {
 }
 
 // awaitProposals waits until every batch that was already proposed for the groups is applied, or is certain never to be
-// applied.
+// applied. A table that was built earlier could miss such a batch. It first waits for the requests that began before
+// their group had a table, and so bypass it.
 func (f *tables) awaitProposals(ctx context.Context, list []*groupTable) error {
 	isBypassed := func() bool {
 		f.mu.Lock()
@@ -82,6 +83,8 @@ type tableBuild struct {
 	marginStart uint64
 }
 
+// beginBuild queues the pass over the log that builds a group's table. The builds that are begun before any finishBuild
+// share one pass.
 func (f *tables) beginBuild(g *groupTable) *tableBuild {
 	facts := func() rebuild.Facts { return f.factsOf(g.id) }
 	b := &tableBuild{g: g, marginStart: f.deps.State.MarginStart()}
@@ -91,7 +94,9 @@ func (f *tables) beginBuild(g *groupTable) *tableBuild {
 	return b
 }
 
-// builderOf returns the builder that this node kept warm as a follower, if it is still valid, or else a new one.
+// builderOf returns the builder that this node kept warm as a follower, if it is still valid, or else a new one. A warm
+// builder has already read most of the log. It is valid if it has read at least up to start, the beginning of the
+// margin, and if the log still has its next entry.
 func (f *tables) builderOf(id fsm.GroupID, start uint64) *rebuild.Builder {
 	options := f.deps.Options().Decode
 	if b := f.deps.Warm.Builders[id]; b != nil {
@@ -108,6 +113,8 @@ func (f *tables) builderOf(id fsm.GroupID, start uint64) *rebuild.Builder {
 	return rebuild.New(f.memory, options, rebuild.StartOf(&state, start))
 }
 
+// factsOf collects what a table needs besides the log: the current source from the state, the group's clock from the
+// tracker, and the settings.
 func (f *tables) factsOf(id fsm.GroupID) rebuild.Facts {
 	state, _ := f.deps.State.Group(id)
 	facts := rebuild.FactsOf(&state)
@@ -136,7 +143,9 @@ func (f *tables) finishBuild(ctx context.Context, b *tableBuild) {
 	}
 }
 
-// install gives a group its table, and reports whether that is its first one.
+// install gives a group its table, and reports whether that is its first one. It wakes the requests that wait for the
+// table. The postponed samples are taken from the group's previous table or, if that had none, from their copies in the
+// log.
 func (f *tables) install(g *groupTable, b *tableBuild) (isFirst bool) {
 	g.lock <- struct{}{} // nobody holds it for long while the group has no table
 	defer g.release()

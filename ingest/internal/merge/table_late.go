@@ -11,6 +11,7 @@ import (
 
 // This file connects the tables with package latebatch, which writes the samples that the tables cannot write in order.
 
+// newLateWriter returns the writer of late batches, which shares the tables' memory limit.
 func (f *tables) newLateWriter() *latebatch.Writer {
 	d := f.deps
 	state, _ := d.State.(latebatch.State)
@@ -26,6 +27,8 @@ type lateView struct{ f *tables }
 
 func (v lateView) IsFilling(id fsm.GroupID) bool { return v.f.isFilling(id) }
 
+// Inspect calls use with the group's table locked. It does nothing if the group has no table, or the table is being
+// built.
 func (v lateView) Inspect(ctx context.Context, id fsm.GroupID, use func(*fill.Table)) {
 	g := v.f.find(id)
 	if g == nil {

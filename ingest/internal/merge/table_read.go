@@ -43,7 +43,8 @@ func (f *tables) standbysOf(g *groupTable) []string {
 }
 
 // findUnread returns the oldest buffered request that the table has not read and may need for samples up to upTo. Its
-// item is nil if there is none. The caller holds g.lock.
+// item is nil if there is none. The caller holds g.lock. upTo is a sample time. It limits the reading only once the
+// table holds many samples.
 func (f *tables) findUnread(g *groupTable, upTo int64) (next unreadRequest) {
 	for _, name := range f.standbysOf(g) {
 		at := g.read[name]
@@ -61,7 +62,9 @@ func (f *tables) findUnread(g *groupTable, upTo int64) (next unreadRequest) {
 	return next
 }
 
-// load decodes the request. It needs no lock. It returns false if there is no request, or no memory for it now.
+// load decodes the request, or takes its scan from the goroutine that is buffering it. It needs no lock. It returns
+// false if there is no request, or no memory for it now. For an unreadable request it returns true and leaves next.rq
+// nil, so that hold moves past the request.
 func (f *tables) load(g *groupTable, next *unreadRequest) bool {
 	if next.item == nil {
 		return false
@@ -88,7 +91,9 @@ func (r *unreadRequest) release() {
 	}
 }
 
-// hold passes a loaded request to the table. The caller holds g.lock.
+// hold passes a loaded request to the table, which holds the samples that may become fills, and to the writer of late
+// batches. It then advances the standby's read position. If the table has read another path of the same server before,
+// it starts over, so that no sample is held twice. The caller holds g.lock.
 func (f *tables) hold(g *groupTable, next *unreadRequest) {
 	for name := range g.read {
 		if isOtherPath(name, next.source) { // this one has the same samples, in other requests
@@ -114,7 +119,8 @@ func (f *tables) hold(g *groupTable, next *unreadRequest) {
 }
 
 // readUpTo passes to the table the buffered requests that a live request with samples up to upTo may need. The caller
-// holds g.lock.
+// holds g.lock. It reads a little beyond upTo, because a standby's shards do not send in time order, and it stops after
+// liveReadBytesMax.
 func (f *tables) readUpTo(g *groupTable, upTo int64) {
 	for read := 0; read < liveReadBytesMax; {
 		next := f.findUnread(g, upTo+g.table.ShardSpread().Milliseconds())
@@ -176,6 +182,9 @@ func (u *upkeep) readStandbys(ctx context.Context) {
 	next.release()
 }
 
+// findUnreadNow is findUnread up to the current source's newest sample time. It finds nothing while the group gets no
+// fills. Once a new leader has collected the other nodes' buffered requests, it makes the table read the buffer again
+// from the start. The caller holds the group's lock.
 func (u *upkeep) findUnreadNow() unreadRequest {
 	if !u.wasReady && isClosed(u.deps.Ready) { // other nodes may have added older requests
 		u.wasReady = true

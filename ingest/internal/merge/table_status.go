@@ -76,7 +76,9 @@ func (m *Merger) Fills() (list []FillStatus) {
 // TableBytes returns the memory that the tables of all groups take.
 func (m *Merger) TableBytes() int64 { return m.tables.memory.Used() }
 
-// compare compares the sources of the group, for the switchover rule and for the status.
+// compare compares the sources of the group, for the switchover rule and for the status. The tracker learns which
+// source lacks targets, which can cause a switchover. The sources are not compared while the group gets no fills, or
+// before it is known how far the current source has delivered (see horizon). The caller holds the group's lock.
 func (u *upkeep) compare() {
 	g := u.g
 	now := u.deps.Now()
@@ -154,7 +156,8 @@ func forSwitchovers(list []fill.Comparison) map[string]tracker.TargetComparison 
 	return byStandby
 }
 
-// describe adds the results of the comparisons to a status. Each standby is described in only one way.
+// describe adds the results of the comparisons to a status. Each standby is described in only one way. A difference is
+// reported only after it has lasted for a time that depends on MaxLag, so that a restart or a rollout raises no alarm.
 func (u *upkeep) describe(list []fill.Comparison, status *FillStatus) {
 	current := fsm.ServerOf(u.g.current)
 	now := u.deps.Now()

@@ -36,10 +36,13 @@ func (f *tables) patience(id fsm.GroupID) time.Duration {
 	return min(f.deps.Tracker.SilenceTimeout(id)*2/3, patienceMax)
 }
 
+// delay returns how long a source of the group usually takes at most to send a sample: 5 s by default.
 func (f *tables) delay(id fsm.GroupID) time.Duration {
 	return fill.DelayFor(f.deps.Tracker.SilenceTimeout(id))
 }
 
+// configure gives a table the settings that can change while it exists: after a reload, or as the leader learns more
+// about the group.
 func (f *tables) configure(id fsm.GroupID, t *fill.Table) {
 	t.Guard = f.deps.Options().ClockSkewGuard
 	t.Delay = f.delay(id)
@@ -95,8 +98,9 @@ func (f *tables) runUpkeep(ctx context.Context, g *groupTable) {
 	}
 }
 
-// recordReplicas records in the replicated state that the group has replicas, unless that is already recorded. If the
-// commit fails, the next tick tries again.
+// recordReplicas records in the replicated state that the group has replicas, unless that is already recorded, or the
+// cluster's feature level is too low for the command. Later switchovers and tables then know it even if they have
+// nothing to compare. If the commit fails, the next tick tries again.
 func (u *upkeep) recordReplicas(ctx context.Context) {
 	if !u.hasReplicas || u.state.FeatureLevel() < fsm.Level9 || u.state.HasHadReplicas(u.g.id) {
 		return
@@ -123,7 +127,9 @@ func (u *upkeep) repeat(ctx context.Context, step func() (again bool)) {
 
 // horizon returns the sample time up to which the current source has sent everything that it has. Its shards send at
 // different moments, so the horizon is the source's clock minus the patience. It is also no later than the clock's
-// value one patience ago, because the clock of a source that is catching up advances with its fastest shard.
+// value one patience ago, because the clock of a source that is catching up advances with its fastest shard. h.Retried
+// also allows for a shard that must retry a request. ok is false until the clock has been observed for one patience.
+// horizon records the readings that it needs in g.clocks.
 func (u *upkeep) horizon() (h fill.Horizon, ok bool) {
 	g := u.g
 	now := u.deps.Now()
@@ -162,7 +168,10 @@ func (u *upkeep) releaseAllDue(ctx context.Context) {
 	u.releasedAt = time.Now()
 }
 
-// releaseDue writes fills for which the current source is overdue.
+// releaseDue writes the fills for which the current source is overdue: it has passed their time without sending a
+// sample. It does one step of the pass over the held samples, and reports whether more steps remain. It does nothing
+// while fills are suspended or writes are rejected, or before a new leader has the whole standby buffer. After a failed
+// write, the table is rebuilt.
 func (u *upkeep) releaseDue(ctx context.Context) (again bool) {
 	g := u.g
 	horizon, ok := u.horizon()
@@ -187,7 +196,8 @@ func (u *upkeep) releaseDue(ctx context.Context) (again bool) {
 	return !isDone
 }
 
-// expire is one step of forgetting old series.
+// expire is one step of forgetting old series. It reports whether more steps remain. A table that is running out of ids
+// for sources is rebuilt.
 func (u *upkeep) expire() (again bool) {
 	isDone := u.g.table.Expire()
 	if isDone && !u.g.table.HasRoomForSources() {
@@ -196,7 +206,9 @@ func (u *upkeep) expire() (again bool) {
 	return !isDone
 }
 
-// tidy brings the table's settings up to date, and records which buffered requests it still needs.
+// tidy brings the table's settings up to date, and records which buffered requests it still needs. TidyBuffer keeps
+// those. tidy also frees cached requests, and has the table rebuilt if the group's clock has jumped. The caller holds
+// the group's lock.
 func (u *upkeep) tidy() {
 	g := u.g
 	u.configure(g.id, g.table)
@@ -227,7 +239,9 @@ func (u *upkeep) tidy() {
 	}
 }
 
-// closeIfUnneeded frees the table of a group that has had no standby for a while.
+// closeIfUnneeded frees the table of a group that has had no standby for a while. It reports whether it did. A table
+// with fills or postponed samples stays longer, because the current source may still send samples that would conflict
+// with them.
 func (u *upkeep) closeIfUnneeded() bool {
 	g := u.g
 	linger := u.deps.Options().Margin

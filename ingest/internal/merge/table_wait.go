@@ -43,8 +43,11 @@ var (
 	errAwaitsFormer  = errors.New("the previous current source is still sending its last scrapes; try again")
 )
 
-// judgeWait returns what keeps an inspected request from being written now: an obstacle for a short wait, or an error for
-// a long one, during which its source keeps the request. The caller holds g.lock.
+// judgeWait decides whether a request must wait for another source, whose scrapes could no longer be filled in once the
+// request is written. It may wait for the former current source's last scrapes, for a standby to catch up, or for a
+// single scrape of a standby. The result is an obstacle for a short wait, or an error for a long one, during which the
+// source keeps the request. Both are nil if the request may be written now. The table must have inspected the request,
+// whose newest sample time is newest. The caller holds g.lock.
 func (f *tables) judgeWait(g *groupTable, w *write, newest int64) (*obstacle, error) {
 	if f.deps.Tracker.MayGiveUp(g.id, g.current) {
 		return f.judgeBriefWait(g, w), nil
@@ -83,8 +86,9 @@ type awaitedScrapes struct {
 	newest int64 // the request's newest sample time
 }
 
-// extendPause reports whether a request pauses for another step. Fifty shards may pause at the same time, so this must
-// cost much less than decoding the request and taking it through the table again.
+// extendPause reports whether a request pauses for another step, which it does while the standby's scrapes in a are
+// still missing and it has time left. Fifty shards may pause at the same time, so this must cost much less than
+// decoding the request and taking it through the table again.
 func (f *tables) extendPause(ctx context.Context, w *write, a *awaitedScrapes) bool {
 	g := a.group
 	if o, err := f.tryTable(ctx, g); o != nil || err != nil {
@@ -103,8 +107,9 @@ func (f *tables) extendPause(ctx context.Context, w *write, a *awaitedScrapes) b
 	return true
 }
 
-// judgeBriefWait is judgeWait for a sender that may give up. Whatever the reason, the request only pauses, and only for
-// a source that is sending.
+// judgeBriefWait is judgeWait for a sender that may drop a request instead of retrying it. Whatever the reason, the
+// request only pauses, for at most briefPause, and only for a source that is sending. It returns nil if the request may
+// be written now.
 func (f *tables) judgeBriefWait(g *groupTable, w *write) *obstacle {
 	now := f.deps.Now()
 	if !g.mayPause(w, now, briefPause) {
@@ -121,7 +126,9 @@ func (f *tables) judgeBriefWait(g *groupTable, w *write) *obstacle {
 	return g.pause(w, now, briefPause)
 }
 
-// awaitedFormer returns the source that was current before, for as long as requests may wait for it.
+// awaitedFormer returns the source that was current before, for as long as requests may wait for it. That source may
+// still deliver the rest of its last scrapes. The result is "" once it is silent, or formerWaitMax after the
+// switchover.
 func (f *tables) awaitedFormer(g *groupTable, now time.Time) string {
 	if now.Sub(g.switchedAt) < formerWaitMax && f.deps.Tracker.IsSending(g.id, g.former) {
 		return g.former
@@ -156,10 +163,13 @@ func (g *groupTable) pause(w *write, now time.Time, total time.Duration) *obstac
 // three timeouts.
 type catchUpBudget struct{ since time.Time }
 
+// allows reports whether a request may wait for a standby to catch up: either the present period of waiting has not
+// lasted for timeout yet, or a new period may begin.
 func (b *catchUpBudget) allows(now time.Time, timeout time.Duration) bool {
 	return timeout > 0 && (now.Sub(b.since) < timeout || now.Sub(b.since) >= 4*timeout)
 }
 
+// spend records that a request waits, which begins a new period of waiting unless one is running.
 func (b *catchUpBudget) spend(now time.Time, timeout time.Duration) {
 	if now.Sub(b.since) >= 4*timeout {
 		b.since = now
@@ -174,8 +184,11 @@ type pauseBudget struct {
 	paidUpTo time.Time // shards that pause at the same time pay once
 }
 
+// spentAt returns the time spent on pauses that still counts at now. It decreases by half a second per second.
 func (b *pauseBudget) spentAt(now time.Time) time.Duration { return max(0, b.spent-now.Sub(b.at)/2) }
 
+// allows reports whether the group may pause again. Continuous pausing raises spentAt by half a second per second, so
+// it reaches the limit after inARow.
 func (b *pauseBudget) allows(now time.Time, inARow time.Duration) bool {
 	return b.spentAt(now) < inARow/2
 }

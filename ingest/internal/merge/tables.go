@@ -98,6 +98,8 @@ type unknownOutcome struct {
 	at    time.Time
 }
 
+// newTables requests a table for each group that has a standby, according to the state or the standby buffer. It frees
+// the tables that this node prepared as a follower for other groups.
 func newTables(d *Deps) *tables {
 	f := &tables{
 		deps: d, memory: cmp.Or(d.Warm.Memory, new(fill.Memory)), changed: make(chan struct{}, 1),
@@ -128,7 +130,8 @@ func (f *tables) isEnabled(id fsm.GroupID) bool {
 	return f.state != nil && f.state.FeatureLevel() >= fsm.Level2 && f.deps.Tracker.Policy(id).Fill
 }
 
-// openForStandbys gives a table to each group in which a standby has buffered requests.
+// openForStandbys gives a table to each group in which a standby has buffered requests. It also updates each table's
+// list of standbys, which leaves out spare paths.
 func (f *tables) openForStandbys(buffered []standby.Source) {
 	f.memory.SetMax(f.deps.Options().FillBytes)
 	byGroup := make(map[fsm.GroupID][]string)
@@ -197,7 +200,8 @@ func (f *tables) requestBuild(g *groupTable) {
 }
 
 // enter returns the groupTable of a request's group. If the group needs no table, it returns nil, and the caller must
-// call leave after proposing the request.
+// call leave after proposing the request. A request that may be older than the group's newest fill always needs a
+// table, which keeps its series in order.
 func (f *tables) enter(rq *decode.Request) *groupTable {
 	id := rq.Source.Group
 	mayPrecedeFill := false
@@ -216,6 +220,8 @@ func (f *tables) enter(rq *decode.Request) *groupTable {
 	return g
 }
 
+// leave records that a request for which enter returned nil is no longer on its way into the log. A build of the
+// group's table waits for that, so that the table sees the request's batches.
 func (f *tables) leave(id fsm.GroupID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -237,7 +243,8 @@ func (g *groupTable) acquire(ctx context.Context) error {
 func (g *groupTable) release() { <-g.lock }
 
 // tryTable locks a group if its table is up to date with the log and the current source, or if the group is closed. If
-// the table is being built, it returns an obstacle and does not hold the lock.
+// the table is being built, it returns an obstacle and does not hold the lock. A table that may contain samples which
+// are missing from the log is discarded here, and a new build is requested.
 func (f *tables) tryTable(ctx context.Context, g *groupTable) (*obstacle, error) {
 	if err := g.acquire(ctx); err != nil {
 		return nil, err
@@ -258,8 +265,9 @@ func (f *tables) tryTable(ctx context.Context, g *groupTable) (*obstacle, error)
 	return nil, nil
 }
 
-// mayHaveLostBatch reports whether the group has switched over while the outcome of a batch was not known. The caller
-// holds g.lock.
+// mayHaveLostBatch reports whether the group has switched over while the outcome of a batch was not known. The log
+// rejects a batch of an earlier epoch, so the table may then have samples that the log lacks, and must be rebuilt. The
+// caller holds g.lock.
 func (f *tables) mayHaveLostBatch(g *groupTable) bool {
 	last := g.unknownOutcome.Load()
 	if last == nil {
@@ -282,7 +290,9 @@ func (f *tables) acquireTable(ctx context.Context, g *groupTable) error {
 	}
 }
 
-// followSwitchover informs the table if the current source has changed.
+// followSwitchover informs the table if the current source has changed. The standby buffer is then read again, because
+// the roles have changed. A change to another path of the same server is not a switchover for the table. The caller
+// holds g.lock.
 func (f *tables) followSwitchover(g *groupTable) {
 	if current, epoch, _ := f.deps.State.Current(g.id); g.table != nil && (epoch != g.epoch || current != g.current) {
 		isSameServer := isOtherPath(current, g.current)
@@ -298,7 +308,8 @@ func (f *tables) followSwitchover(g *groupTable) {
 	}
 }
 
-// rememberFormer records the group's last switchover, if it is not over yet.
+// rememberFormer records which source was current before, so that requests can wait for its last scrapes (see
+// awaitedFormer). It does so only while the switchover to another server is still open.
 func (f *tables) rememberFormer(g *groupTable) {
 	if state, _ := f.deps.State.Group(g.id); state.OpenSwitchover != nil && state.Takeover().Epoch == state.Epoch {
 		g.former = state.Takeover().From
@@ -306,13 +317,15 @@ func (f *tables) rememberFormer(g *groupTable) {
 	}
 }
 
-// forgetHeld makes the table read the standby buffer again.
+// forgetHeld makes the table read the standby buffer again. The table forgets its held samples, and the read positions
+// of all standbys are reset.
 func (g *groupTable) forgetHeld() {
 	g.read = nil
 	g.table.ForgetHeld()
 }
 
-// restorePostponed carries the postponed samples, which are in no accepted batch, over to a new table.
+// restorePostponed carries the postponed samples, which are in no accepted batch, over to a new table. The table first
+// reads the standby buffer, because the standbys' scrapes decide whether these samples are written.
 func (f *tables) restorePostponed(g *groupTable) {
 	if len(g.postponed) > 0 && f.isFilling(g.id) { // their evidence comes first
 		clock, _ := g.table.Clock()

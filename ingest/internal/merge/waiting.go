@@ -36,13 +36,15 @@ type unreadBacklog struct {
 }
 
 // recordUnread records the arrival time of the oldest unread request, which is math.MaxInt64 if the table has read all
-// requests. The caller holds mu.
+// requests. The caller holds mu. It also tracks since when old requests have been waiting, so that overloads can ignore
+// a short backlog.
 func (u *upkeep) recordUnread(arrived int64) {
 	isOld := arrived != math.MaxInt64 && u.ageAt(arrived) > waitingGrace
 	u.g.unread.arrived = arrived
 	lastedFor(&u.g.unread.since, isOld, u.deps.Now())
 }
 
+// ageAt returns how long ago a buffered request arrived. arrived is in Unix microseconds.
 func (f *tables) ageAt(arrived int64) time.Duration {
 	return f.deps.Tracker.ArrivalTime().Sub(time.UnixMicro(arrived))
 }
@@ -68,6 +70,8 @@ func (m *Merger) Overloads() (list []Overload) {
 	return list
 }
 
+// overloads returns the groups whose fills were recently suspended, or whose table is more than waitingMax behind in
+// reading the standby buffer. The latter counts only after it has been behind for waitingGrace.
 func (f *tables) overloads() map[fsm.GroupID]Overload {
 	f.mu.Lock()
 	defer f.mu.Unlock()

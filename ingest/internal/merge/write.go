@@ -37,6 +37,8 @@ type write struct {
 
 func (w *write) isBackfill() bool { return w.flags&fsm.FlagBackfill != 0 }
 
+// forCutoffs returns the decoded request in the form that package cutoff takes. Only a buffered request has an arrival
+// time there, in Unix milliseconds.
 func (w *write) forCutoffs() cutoff.Request {
 	r := cutoff.Request{Request: &w.Scan.Request, Hashes: w.Hashes()}
 	if w.isBackfill() {
@@ -91,6 +93,8 @@ func (m *Merger) Write(ctx context.Context, rq *decode.Request, turn Turn) (Writ
 // stored returns how many samples of a decoded request are in the log once it is written.
 func (w *write) stored() uint64 { return w.Scan.Counts.Samples() - w.deduplicated }
 
+// unwritten returns the counts of what the request contained but its batches do not. The state counts only the batches
+// by itself.
 func (w *write) unwritten() commit.Unwritten {
 	return commit.Unwritten{
 		Source: w.Source, Deduplicated: w.deduplicated, Rejections: w.Scan.Rejections(), Exemplars: w.Scan.Rejected.Exemplars,
@@ -107,7 +111,9 @@ func (m *Merger) prepare(w *write) (err error) {
 	return err
 }
 
-// deduplicate removes the samples at or below the cutoffs: the old source had delivered them before the switchover.
+// deduplicate removes the samples at or below the cutoffs: the old source had delivered them before the switchover. A
+// backfill of an unrelated source has no cutoffs, and instead removes exactly the samples that the log already has.
+// deduplicate may run again for the same request. It sets w.deduplicated and, for a backfill, w.passed.
 func (m *Merger) deduplicate(w *write) {
 	s := w.switchover
 	scan := w.Scan
@@ -147,7 +153,8 @@ type obstacle struct {
 	scrapes *awaitedScrapes
 }
 
-// propose proposes a prepared request. It is the one place where a request waits for its table, or for a standby.
+// propose proposes a prepared request. It is the one place where a request waits for its table, or for a standby. While
+// it waits, it frees the decoded body, so it must prepare the request again afterwards.
 func (m *Merger) propose(ctx context.Context, w *write) error {
 	for {
 		o, err := m.tables.propose(ctx, w)
@@ -168,6 +175,7 @@ func (m *Merger) propose(ctx context.Context, w *write) error {
 	}
 }
 
+// await waits until the request may try again: until its table is built, or for the length of the pause.
 func (o *obstacle) await(ctx context.Context) error {
 	if o.built == nil {
 		if !sleep(ctx, o.pause) {
@@ -184,7 +192,8 @@ func (o *obstacle) await(ctx context.Context) error {
 }
 
 // await waits until a proposed request is committed, and tells its table the outcome. It returns the number of batches
-// that the log has accepted as new.
+// that the log has accepted as new. The table already contains the request's samples, so it must be rebuilt if the log
+// has not taken them.
 func (m *Merger) await(ctx context.Context, w *write) (accepted int, err error) {
 	if deadline, has := ctx.Deadline(); has && w.table != nil { // the table needs the outcome even if the sender has gone
 		var cancel context.CancelFunc
