@@ -24,6 +24,7 @@ func sizeOf[T Item](items int) int {
 	return items * int(unsafe.Sizeof(item))
 }
 
+// listIn returns mapped memory as a list, without copying. The memory must have room for capacity items.
 func listIn[T Item](memory []byte, length, capacity int) []T {
 	return unsafe.Slice((*T)(unsafe.Pointer(&memory[0])), capacity)[:length]
 }
