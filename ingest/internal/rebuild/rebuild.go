@@ -1,4 +1,22 @@
 // Package rebuild builds a group's table of series from the log, in one pass or in steps. It also works on followers.
+//
+// # Terms
+//
+//   - group: the sources of one tenant that scrape the same targets, usually an HA pair.
+//   - source: one Prometheus server, or another remote-write sender.
+//   - current source: the source whose samples are stored. The other sources of its group are standbys.
+//   - path: one remote_write entry of a server that has an entry for each node. Each path is a separate source.
+//   - spare path: a path other than the one in use for its server. Its requests are only buffered.
+//   - switchover: a change of the current source. It begins the group's next epoch.
+//   - backfill: writing the new current source's buffered requests to the log after a switchover.
+//   - batch: an entry of the Raft log (the log) with samples.
+//   - fill: a standby's sample that is stored because the current source has none for that time (a hole).
+//   - table: what package fill knows about each series of a group, to decide on fills.
+//   - postponed sample: a stale marker or `up` = 0 of the current source that waits for a standby's scrape, which may
+//     replace it.
+//   - margin: the last minutes of the log, which are kept for switchovers (the setting standby.margin).
+//   - state: the replicated state of package fsm, which all nodes derive from the log.
+//   - set back: the sample times in the state were lowered, because a clock that was ahead had produced them.
 package rebuild
 
 import (
@@ -47,7 +65,7 @@ func StartOf(g *fsm.Group, marginStart uint64) uint64 {
 	return marginStart
 }
 
-// FactsOf returns the facts that the replicated state has.
+// FactsOf returns the facts that the replicated state has. The caller adds Clock, Guard and Delay.
 func FactsOf(g *fsm.Group) Facts {
 	return Facts{
 		Current: g.Current, Epoch: g.Epoch, Takeover: min(g.Epoch, g.Takeover().Epoch),
@@ -91,7 +109,8 @@ func (b *Builder) Job(id fsm.GroupID, facts func() Facts) *recent.Job {
 	}
 }
 
-// Begin creates the empty table. All batches that the table will not see were proposed before since.
+// Begin creates the empty table. All batches that the table will not see were proposed before since. The table then
+// knows that it cannot judge older samples. since is in Unix milliseconds.
 func (b *Builder) Begin(f Facts, since int64) {
 	b.Table = fill.New(b.memory, f.Current, min(since, f.Newest))
 	b.setFacts(f)
@@ -144,6 +163,7 @@ func (b *Builder) Close() {
 }
 
 // wants reports whether the table must see a batch. As a side effect, it collects the copies that Postponed returns.
+// Those copies are not accepted samples, and batches without a source take no part in fills, so the table sees neither.
 func (b *Builder) wants(e *recent.Entry) bool {
 	if e.Flags&fsm.FlagPostponed != 0 {
 		own := &fill.Own{Body: slices.Clone(e.Body), Protocol: e.Protocol, Source: e.Source}
@@ -153,7 +173,9 @@ func (b *Builder) wants(e *recent.Entry) bool {
 }
 
 // replay adds a batch to the table. It skips a batch that cannot be decoded, because no destination receives that batch
-// either.
+// either. The table ignores sample times that are more than fsm.FutureMax ahead of the batch's time, which is itself
+// capped in case a wrong clock has set it. The table is also told whether the samples are fills, or come from the
+// current server or an earlier one.
 func (b *Builder) replay(d *recent.Decoded) {
 	if d.Err != nil {
 		return
