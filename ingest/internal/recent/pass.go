@@ -29,6 +29,9 @@ type slot struct {
 	body, raw []byte
 }
 
+// pass reads the log once for all jobs, from the lowest index that any of them needs. It decodes the wanted batches in
+// parallel, and gives them to their jobs in log order. A job is cut after quota bytes, and the pass ends early if all
+// jobs are cut.
 func (r *Reader) pass(ctx context.Context, jobs []*Job, quota int) error {
 	p := pass{quota: quota, byGroup: make(map[fsm.GroupID][]*Job), uncut: len(jobs), slots: make([]slot, decode.Slots())}
 	for _, j := range jobs {
@@ -53,7 +56,9 @@ func (r *Reader) pass(ctx context.Context, jobs []*Job, quota int) error {
 	return cmp.Or(err, p.err)
 }
 
-// load copies the next entry that a job wants into a slot. It returns false if there is none.
+// load copies the next entry that a job wants into a slot. It returns false if there is none. An entry is offered to
+// each job of its group in turn, so it may be loaded several times. The body is copied because the cursor moves on
+// while the slot is decoded.
 func (p *pass) load(ctx context.Context, s *slot) bool {
 	for p.uncut > 0 {
 		if len(p.offered) == 0 {
@@ -78,6 +83,7 @@ func (p *pass) load(ctx context.Context, s *slot) bool {
 	return false
 }
 
+// beginJobs calls Begin for each job whose first index the cursor has now reached.
 func (p *pass) beginJobs() {
 	for ; len(p.ahead) > 0 && p.ahead[0].From <= p.entry.Index; p.ahead = p.ahead[1:] {
 		p.ahead[0].hasBegun = true
@@ -103,6 +109,8 @@ func (p *pass) offer(j *Job) bool {
 	return true
 }
 
+// decode decompresses and scans the slot's batch, and hashes its series. A failure is left in s.Err for the job to
+// handle.
 func (s *slot) decode() {
 	s.Scan = &s.scan
 	s.scan.MaxStored = wire.Unbounded

@@ -4,6 +4,18 @@
 // Many groups may need that at the same time, for example after an election. They share one pass over the log, whose
 // batches are decoded on all cores. A group that uses up its quota of bytes leaves the pass, and continues in a pass
 // with a larger quota. So a small group never waits for a large one to be decoded.
+//
+// # Terms
+//
+//   - group: the sources of one tenant that scrape the same targets, usually an HA pair.
+//   - batch: an entry of the Raft log (the log) with samples.
+//   - late batch: a batch with samples that are older than samples of its group that the log already has.
+//   - accepted: the replicated state has taken the batch. It does not take duplicates, or batches of a source that was
+//     replaced.
+//   - job: a request for the batches of one group.
+//   - pass: one read through the log, which serves several jobs.
+//   - cut: a job has used up its quota, and has left its pass.
+//   - cursor: the position of a pass in the log.
 package recent
 
 import (
@@ -103,7 +115,8 @@ func (r *Reader) Add(j *Job) {
 }
 
 // Wait returns when the job has received all its batches, or has failed. The contexts of all callers must be cancelled
-// together, because one caller runs the pass for the others.
+// together, because one caller runs the pass for the others. A job that is cut is queued again with the next larger
+// quota.
 func (r *Reader) Wait(ctx context.Context, j *Job) error {
 	for {
 		q := &r.queues[j.level]
@@ -165,7 +178,9 @@ func (r *Reader) open(from uint64) *cursor {
 	return &cursor{reader: r.log.Reader(from), state: r.state, from: from, limit: r.state.Applied()}
 }
 
-// next advances to the next Entry. It returns false at the end or after an error.
+// next advances to the next Entry. It returns false at the end or after an error. It skips entries that are not
+// batches, and batches that were not accepted. Copies of postponed samples (fsm.FlagPostponed) are never accepted, but
+// a new leader needs them, so they are returned.
 func (c *cursor) next(ctx context.Context) bool {
 	for ctx.Err() == nil {
 		index, data, err := c.reader.Next(c.limit)
@@ -193,6 +208,7 @@ func (c *cursor) next(ctx context.Context) bool {
 	return false
 }
 
+// decode sets e from a log entry that is a batch or a late batch. The body stays compressed.
 func (e *Entry) decode(kind fsm.Kind, data []byte) (err error) {
 	e.Late = nil
 	if kind == fsm.KindBatch {
