@@ -63,8 +63,9 @@ func (r *Router) bufferOrWrite(ctx context.Context, rq *Request) (a Answer, err 
 	return a, err
 }
 
-// authorizeAndTrack tells the tracker that the source has sent a request. It returns an error if the client may not write to the group, or
-// if there are too many sources.
+// authorizeAndTrack tells the tracker that the source has sent a request. It returns an error if the client may not
+// write to the group, or if there are too many sources. It sets rq.seen, the tracker's record of the source, which all
+// later steps use.
 func (r *Router) authorizeAndTrack(rq *Request) (err error) {
 	if err = rq.checkPermission(&rq.From); err != nil {
 		return err
@@ -79,6 +80,8 @@ func (r *Router) authorizeAndTrack(rq *Request) (err error) {
 	return nil
 }
 
+// admitStandby puts a standby's request into the standby buffer. It tells the tracker whether that failed, because the
+// source's samples are then newer than those that the tracker has seen.
 func (r *Router) admitStandby(ctx context.Context, rq *Request) (Answer, error) {
 	return r.buffer(ctx, rq, func() error {
 		err := r.deps.Merger.Buffer(ctx, &rq.Request)
@@ -89,6 +92,8 @@ func (r *Router) admitStandby(ctx context.Context, rq *Request) (Answer, error) 
 
 // buffer calls store to put a request into the standby buffer, and then has a majority confirm that this node still
 // leads. Without that check, a new leader might already have collected the buffered requests, and would miss this one.
+// The body is decoded only if the tracker or the answer needs its counts. The scan is freed before storing if memory is
+// short, or if an earlier attempt to write the request may have removed samples from it (isCut).
 func (r *Router) buffer(ctx context.Context, rq *Request, store func() error) (a Answer, err error) {
 	if rq.Scan == nil && (rq.seen.NeedsBodyCheck() || rq.Protocol == wire.V2) { // the answer to a remote write 2.0 request needs counts, which only the decoded body has
 		r.deps.StandbysDecoded.Inc()
@@ -117,7 +122,9 @@ func (r *Router) buffer(ctx context.Context, rq *Request, store func() error) (a
 }
 
 // admitCurrent processes a request of the current source. If the group has no current source yet, it has one chosen and
-// returns commit.ErrCurrentChanged.
+// returns commit.ErrCurrentChanged. After a switchover, the request must follow the source's buffered requests: it is
+// buffered behind a long backfill, and waits for a short one. If it begins after a gap, a standby that has the missing
+// samples may take over first.
 func (r *Router) admitCurrent(ctx context.Context, rq *Request, epoch uint64) (Answer, error) {
 	merger := r.deps.Merger
 	if merger.IsFarBehind(rq.Source) {
@@ -132,7 +139,7 @@ func (r *Router) admitCurrent(ctx context.Context, rq *Request, epoch uint64) (A
 	}
 	switch {
 	case err != nil, !rq.Scan.HasContent():
-	case epoch == 0:
+	case epoch == 0: // the group has never had a current source
 		rq.seen.SetReadable()
 		err = r.deps.Elector.ChooseFirstSource(ctx, rq.From.Group)
 	default:

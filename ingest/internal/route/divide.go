@@ -30,7 +30,8 @@ const (
 // dividedAtOnce is how many parts of a divided body are processed at the same time. Each part waits for the log.
 const dividedAtOnce = 16
 
-// admitByLabels reads the source of a request from the labels of its series, and processes the request.
+// admitByLabels reads the source of a request from the labels of its series, and processes the request. A body with a
+// single valid source is processed as it is, and any other body with series is divided by source.
 func (r *Router) admitByLabels(ctx context.Context, rq *Request) (Answer, error) {
 	if err := rq.Decode(); err != nil {
 		return Answer{}, err
@@ -48,6 +49,8 @@ func (r *Router) admitByLabels(ctx context.Context, rq *Request) (Answer, error)
 }
 
 // identifyByLabels returns the source to which series with these labels belong, or why such series are rejected.
+// Depending on the options, series that name no source are rejected, get the client's host as their source, or are
+// accepted whichever source is current.
 func (rq *Request) identifyByLabels(labels wire.Identity) (owner tracker.Request, rejected decode.Rejection) {
 	owner = rq.From // the URL or a header may have named the group already
 	if owner.Source = labels.Source; owner.Source == "" {
@@ -129,7 +132,8 @@ func (r *Router) divideBySource(ctx context.Context, rq *Request) (Answer, error
 	return combineAnswers(answers), nil
 }
 
-// sortSeriesBySource groups the series of a scanned body by source.
+// sortSeriesBySource groups the series of a scanned body by source. Series whose labels name no acceptable source go
+// into a share without a source, where they are only counted as rejected.
 func (rq *Request) sortSeriesBySource() []share {
 	var shares []share
 	known := make(map[standby.Source]int)

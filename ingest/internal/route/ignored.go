@@ -36,6 +36,8 @@ type recentlyIgnored struct {
 	byName map[string]Ignored
 }
 
+// note remembers the headers and parameters that were ignored in a request, for the status. Clients choose the names,
+// so their length and number are limited.
 func (m *recentlyIgnored) note(rq *Request, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

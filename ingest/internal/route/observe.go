@@ -35,6 +35,8 @@ func (rq *Request) noteDecoded(counts wire.Counts) {
 	}
 }
 
+// readAudited returns what a request contributes to an audit of its server's paths: the number of its samples in p, its
+// scrapes, and the values of its replica labels. The tracker compares these among the paths.
 func (rq *Request) readAudited(p fsm.Period) tracker.Audited {
 	a := tracker.Audited{Newest: rq.Scan.Counts.MaxTime, Scrapes: rq.readScrapes(nil, (*wire.Series).IsUp)}
 	for i := range rq.Scan.Series {
@@ -63,7 +65,8 @@ func (rq *Request) readSeriesOfRound(isOnlyUp bool) []tracker.Scrape {
 	return rq.readScrapesAt(nil, func(i int) bool { return len(rq.Scan.Series) < large || rq.Scan.SeriesHash(i, rq.Labels)%share == 0 })
 }
 
-// readUps returns the number and the median time of the `up` series in a request. It reads only the first 64.
+// readUps returns the number and the median time of the `up` series in a request. It reads only the first 64. The
+// server itself sets the timestamps of `up`, so the tracker reads the source's clock from them.
 func readUps(s *decode.Scan) tracker.Ups {
 	times := make([]int64, 0, 64)
 	for i := 0; i < len(s.Series) && len(times) < cap(times); i++ {
@@ -85,6 +88,8 @@ func (rq *Request) readScrapes(room []tracker.Scrape, isWanted func(*wire.Series
 	return rq.readScrapesAt(room, func(i int) bool { return isWanted(&rq.Scan.Series[i]) })
 }
 
+// readScrapesAt is readScrapes with a filter that takes the index of a series. The hashes leave out the labels in which
+// two servers may differ, so the same target has the same hash for all sources.
 func (rq *Request) readScrapesAt(room []tracker.Scrape, isWanted func(series int) bool) []tracker.Scrape {
 	s, scrapes := rq.Scan, room[:0]
 	for i := range s.Series {
@@ -107,7 +112,8 @@ func (rq *Request) readScrapesAt(room []tracker.Scrape, isWanted func(series int
 const seriesForLabels = 8
 
 // readCommonLabels returns the labels that a sample of the request's series have in common, without the replica labels.
-// The strings point into the decoded body.
+// The strings point into the decoded body. Such labels are probably external labels, from which the tracker can tell
+// that servers of one group differ.
 func (rq *Request) readCommonLabels() (common []wire.Label, hasSeries bool) {
 	s := rq.Scan
 	var labels []wire.Label

@@ -51,6 +51,8 @@ func MatchesAny(patterns []string, name string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool { return matchesPattern(pattern, name) })
 }
 
+// matchesPattern reports whether the whole name matches a pattern in which each * stands for any text. Unlike in
+// path.Match, no other character is special, and * also matches a slash.
 func matchesPattern(pattern, name string) bool {
 	parts := strings.Split(pattern, "*")
 	last := len(parts) - 1

@@ -112,7 +112,8 @@ func AnswerFor(err error) Answer {
 	}
 }
 
-// combineAnswers makes one answer for a body that was divided into several requests.
+// combineAnswers makes one answer for a body that was divided into several requests. It has the worst outcome with its
+// reason, and the sums of the written counts.
 func combineAnswers(answers []Answer) (all Answer) {
 	for _, a := range answers {
 		if a.Outcome > all.Outcome {

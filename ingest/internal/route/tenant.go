@@ -30,7 +30,8 @@ func TenantStateOf(s State) TenantState {
 }
 
 // commitTenantHeaders records the request's tenant headers in the state if they are new. It must run before any of the
-// request's samples is accepted.
+// request's samples is accepted. The destinations send the tenant to the storage in the same headers. A tenant that is
+// named by HeaderPair gets an error until the cluster's feature level can record that.
 func (r *Router) commitTenantHeaders(ctx context.Context, rq *Request) error {
 	state, tenant := TenantStateOf(r.deps.State), rq.From.Group.Tenant
 	if len(rq.TenantHeaders) == 0 || state == nil {
