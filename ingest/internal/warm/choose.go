@@ -46,6 +46,9 @@ type pair struct {
 	excludedUntil time.Time
 }
 
+// measure updates the estimate of the pair's series: the samples that were accepted per scrape interval since the
+// previous measurement. It waits until the sample time has advanced by a whole interval, which is in milliseconds. At
+// the first call, or if the time or the count has gone back, it only takes a new starting point.
 func (p *pair) measure(g *fsm.Group, interval int64) {
 	passed := g.NewestAccepted - p.newest
 	switch {
@@ -61,6 +64,9 @@ func (p *pair) measure(g *fsm.Group, interval int64) {
 	p.newest = g.NewestAccepted
 }
 
+// update estimates the size of each pair and chooses the groups that get a table, at most once per chooseEvery. It
+// chooses none if all pairs together have fewer than o.SeriesMin series, because a new leader builds such tables
+// quickly. Below feature level 2 there are no fills, and so no tables.
 func (c *choice) update(state State, o *Options) {
 	if time.Since(c.at) < chooseEvery || state.FeatureLevel() < fsm.Level2 {
 		return

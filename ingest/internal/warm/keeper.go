@@ -6,6 +6,20 @@
 //
 //	keeper.go   Keeper: the steps, and the handover to a leadership
 //	choose.go   which groups get a table
+//
+// # Terms
+//
+//   - group: the sources of one tenant that scrape the same targets, usually an HA pair.
+//   - source: one Prometheus server, or another remote-write sender.
+//   - current source: the source whose samples are stored. The other sources of its group are standbys.
+//   - pair: a group that has a standby and has fills enabled.
+//   - fill: a standby's sample that is stored because the current source has none for that time (a hole).
+//   - table: what package fill knows about each series of a group, to decide on fills.
+//   - margin: the last minutes of the log, which are kept for switchovers (the setting standby.margin).
+//   - to age a table: to make it forget the series that no source has sent for a while.
+//   - floor: the log index below which entries may be deleted.
+//   - state: the replicated state of package fsm, which all nodes derive from the log.
+//   - feature level: the version of the log formats that the cluster may use. fsm.Level5 is level 5.
 package warm
 
 import (
@@ -117,7 +131,8 @@ type logUpTo struct {
 func (l logUpTo) Applied() uint64 { return l.last }
 
 // Step reads the next entries for the tables that are furthest behind. It returns false if there are more entries to
-// read.
+// read. It first reviews which groups get a table. A table whose pass fails is dropped, and a later step builds it
+// again.
 func (k *Keeper) Step(ctx context.Context) (isDone bool) {
 	k.lock <- struct{}{}
 	defer func() { <-k.lock }()
@@ -157,7 +172,7 @@ func (k *Keeper) Step(ctx context.Context) (isDone bool) {
 }
 
 // hasLostEntries reports whether the table's next entry is before the start of the log or below the state's floor, as
-// after a snapshot is installed.
+// after a snapshot is installed. The table would then miss samples, and must be built again.
 func (k *Keeper) hasLostEntries(t *table) bool {
 	return t.Next < max(k.deps.Log.First(), k.deps.State.Floor())
 }
