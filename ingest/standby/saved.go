@@ -48,6 +48,8 @@ func (b *Buffer) Save(ctx context.Context) (err error) {
 	return nil
 }
 
+// writeRequests writes the contents of the file that Save creates: savedMagic, and then each request with its checksum.
+// It stops with an error if ctx is done or the disk is short of space.
 func (b *Buffer) writeRequests(ctx context.Context, w *bufio.Writer, items []*Item) error {
 	if _, err := w.WriteString(savedMagic); err != nil {
 		return err
@@ -103,6 +105,8 @@ type savedItem struct {
 	source Source
 }
 
+// readRequests reads a file that Save has written, and copies each body into the buffer's own files. It does not add
+// the requests to the index. At a damaged or incomplete request, it returns the earlier ones with an error.
 func (b *Buffer) readRequests(file io.Reader) (items []savedItem, err error) {
 	magic := make([]byte, len(savedMagic))
 	if _, err := io.ReadFull(file, magic); err != nil || string(magic) != savedMagic {

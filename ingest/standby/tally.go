@@ -44,7 +44,8 @@ var outcomeNames = [outcomes]string{
 
 func (o Outcome) String() string { return outcomeNames[o] }
 
-// IsWithheld reports whether the outcome is a reason to withhold a sample.
+// IsWithheld reports whether the outcome is a reason to withhold a sample. A withheld sample is missing from the log,
+// but was deliberately not stored, because it could produce wrong data.
 func (o Outcome) IsWithheld() bool { return o >= RenamedTarget && o <= OldBacklog }
 
 // Outcomes counts samples by their outcome.
@@ -79,10 +80,12 @@ func (t *Tally) Add(o Outcome, samples uint64) { t.counts[o].Add(uint32(samples)
 // Has reports whether any sample has an outcome.
 func (t *Tally) Has(o Outcome) bool { return t.counts[o].Load() > 0 }
 
-// AddStoredApart counts samples that were stored other than as fills. That overrides their earlier outcomes.
+// AddStoredApart counts samples that were stored in a backfill or out of order, rather than as fills of the current
+// source's holes. In Close, that overrides their earlier outcomes.
 func (t *Tally) AddStoredApart(samples uint64) { t.storedApart.Add(uint32(samples)) }
 
-// AddCommitted counts fills that the log has taken.
+// AddCommitted counts samples that the log has taken as fills of the current source's holes. Once that is all of the
+// request's samples, IsLogged is true.
 func (t *Tally) AddCommitted(samples int) { t.committed.Add(uint32(samples)) }
 
 // SetLogged records that the request has been compared with the log, and that its missing samples are written.
@@ -95,7 +98,9 @@ func (t *Tally) IsLogged() bool {
 }
 
 // Close returns the final outcomes of a request with the given number of samples. Samples without an outcome are
-// counted as rest, or as Covered if IsLogged is true.
+// counted as rest, or as Covered if IsLogged is true. The samples that AddStoredApart has counted are not known
+// individually. They are moved to Stored first from those without an outcome, then from those that were too old or too
+// late for a fill, and then from the others.
 func (t *Tally) Close(samples uint64, rest Outcome) (result Outcomes) {
 	open := samples
 	for o := range t.counts {
@@ -125,7 +130,8 @@ func (t *Tally) Close(samples uint64, rest Outcome) (result Outcomes) {
 }
 
 // EstimateSamples returns the number of samples in the request: exact if it has been read, and otherwise its size times
-// perByte. It returns 0 for a copy.
+// perByte. It returns 0 for a copy, which the current source's own server has sent through another remote_write entry:
+// those are not a standby's samples.
 func (it *Item) EstimateSamples(perByte float64) uint64 {
 	if it.IsCopy {
 		return 0
