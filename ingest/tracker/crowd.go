@@ -14,8 +14,9 @@ import (
 // agents that send once a minute would evict each other.
 const crowdMemory = 10 * time.Minute
 
-// isCrowdedOut reports whether r is from a new unnamed sender whose group is full, and if so records that for Crowded.
-// The caller holds mu.
+// isCrowdedOut reports whether r is from a new sender without a name whose group is full, and if so records that for
+// Crowded. Such a sender is not tracked, and its samples are accepted without deduplication. The current source is
+// never crowded out, and neither is a sender that can replace a long-silent source. The caller holds mu.
 func (t *Tracker) isCrowdedOut(r Request) bool {
 	g := t.groups[r.Group]
 	if !r.Unnamed || g == nil || g.sources[r.Source] != nil || len(g.sources) < t.deps.Options().MaxSources {

@@ -17,7 +17,8 @@ type gapWait struct {
 
 // BeginsAfterGap reports whether a live request begins more than its source's silence timeout after the group's newest
 // accepted sample. isGuess is true if the result depends on the source's interval, which this leader has not observed
-// for long enough.
+// for long enough. The source has then lost samples, as after a restart, and a standby may have them. A round is the
+// time in which a source scrapes each target once.
 func (s *Source) BeginsAfterGap(c wire.Counts) (is, isGuess bool) {
 	g := s.group
 	accepted := g.deps.State.NewestAccepted(g.id)

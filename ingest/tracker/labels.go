@@ -52,7 +52,8 @@ type candidate struct {
 }
 
 // NeedsLabels reports whether the caller should pass a decoded request's labels to NoteLabels. Each call counts against
-// labelsPerSecond.
+// labelsPerSecond. The survey looks for an external label that tells the group's servers apart. It needs no more
+// requests once no candidate is left, and starts over every labelsPeriod.
 func (s *Source) NeedsLabels() bool {
 	g := s.group
 	g.mu.Lock()
@@ -76,6 +77,9 @@ func (s *Source) NoteLabels(common []wire.Label, host string) {
 	g.labels.note(common, s.Name+" "+host)
 }
 
+// note adds the labels that all series of one request have in common. The first request determines the candidates for
+// an external label, and a candidate is dropped as soon as a request lacks it. If `instance` is not among the common
+// labels, the request counts as having several targets.
 func (s *labelSurvey) note(common []wire.Label, sender string) {
 	find := func(name string) int {
 		return slices.IndexFunc(common, func(l wire.Label) bool { return l.Name == name })
@@ -101,6 +105,8 @@ func (s *labelSurvey) note(common []wire.Label, sender string) {
 	}
 }
 
+// note records a value of the label, up to labelValuesMax different ones, and whether the same sender was recorded with
+// another value before.
 func (c *candidate) note(value, sender string) {
 	if i := slices.Index(c.senders, sender); i >= 0 && c.values[i] != value {
 		c.variesInSender = true
@@ -111,6 +117,9 @@ func (c *candidate) note(value, sender string) {
 	}
 }
 
+// result returns a label whose value differs between the group's requests, preferring `cluster`, or the zero value. A
+// label that also varies within one sender may be a target label, so it counts only if enough requests had several
+// targets. Until the survey has enough requests, the previous period's result stands.
 func (s *labelSurvey) result() (found DifferingLabel) {
 	if s.requests < labelsRequests {
 		return s.before

@@ -30,14 +30,17 @@ type overlapCheck struct {
 	firstScrape, lastScrape time.Time
 }
 
-// NeedsOverlap reports whether NoteOverlap should get the scrapes of a decoded request.
+// NeedsOverlap reports whether NoteOverlap should get the scrapes of a decoded request. That is so for a standby in a
+// group that is pinned or has fills disabled, until the standby has sent a target that the current source also has.
 func (s *Source) NeedsOverlap() bool {
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
 	return s.needsOverlap()
 }
 
-// needsOverlap is NeedsOverlap for a caller that holds mu.
+// needsOverlap reports whether s is a standby that has yet to show a target in common with the current source. It
+// applies only if the group is pinned or has fills disabled; group.uncompared is then the current source, and otherwise
+// nil. The caller holds mu.
 func (s *Source) needsOverlap() bool {
 	current := s.group.uncompared
 	if current == nil || current == s || s.neverCurrent || s.group.isSpare(s.Name) {
@@ -56,7 +59,8 @@ func (s *Source) mayBeUnrelated() bool {
 }
 
 // isUnrelated reports whether a standby has had enough time to send a target that the current source also has, and has
-// sent none. The caller holds mu.
+// sent none. The caller holds mu. Such a standby is not a replica, so discarding its samples loses data, which the
+// status reports. A round is the time in which a source scrapes each target once.
 func (s *Source) isUnrelated(now time.Time) bool {
 	current := s.group.uncompared
 	if !s.mayBeUnrelated() || s.overlap.with != current {
@@ -72,7 +76,9 @@ func (s *Source) isUnrelated(now time.Time) bool {
 	return s.overlap.lastScrape.After(enough) && current.pace.last.After(enough)
 }
 
-// NoteOverlap notes the scrapes in a request of a standby.
+// NoteOverlap notes the scrapes in a request of a standby. One scrape of a target that the current source also has
+// (g.uncompared) ends the check for whether the standby is unrelated. The check starts over when the current source
+// changes, and its timer runs only while the current source has targets.
 func (s *Source) NoteOverlap(scrapes []Scrape) {
 	g := s.group
 	g.mu.Lock()
@@ -96,8 +102,9 @@ func (s *Source) NoteOverlap(scrapes []Scrape) {
 	})
 }
 
-// DiscardedStrangers returns the standbys that are clearly not replicas, for each group that is pinned or has fills
-// disabled.
+// DiscardedStrangers returns the standbys that clearly do not scrape the current source's targets, for each group that
+// is pinned to one source or has fills disabled. Such a group stores only the current source's samples, so the samples
+// of these standbys are lost.
 func (t *Tracker) DiscardedStrangers() map[fsm.GroupID][]string {
 	all := map[fsm.GroupID][]string{}
 	t.forEachGroup(func(g *group) {

@@ -67,6 +67,8 @@ type Audited struct {
 	Labels  []string // values of the replica label
 }
 
+// runningAudit returns the audit in which this source takes part, or nil. An audit checks that all paths (remote_write
+// entries) of one server send the same samples. The caller holds mu.
 func (s *Source) runningAudit() *audit {
 	if c := s.group.pathChecks[fsm.ServerOf(s.Name)]; c != nil && c.audit != nil && c.audit.paths[s.Name] != nil {
 		return c.audit
@@ -74,14 +76,17 @@ func (s *Source) runningAudit() *audit {
 	return nil
 }
 
-// isAudited reports whether each request of a source must be decoded now. The caller holds mu.
+// isAudited reports whether each request of a source must be decoded now. The caller holds mu. That is so while an
+// audit compares it with the other paths (remote_write entries) of its server, unless it has fallen too far behind to
+// be compared.
 func (s *Source) isAudited() bool {
 	a := s.runningAudit()
 	return a != nil && !a.paths[s.Name].isBehind
 }
 
 // NeedsAudit reports whether the caller should pass a decoded request to NoteAudited, and returns the period whose
-// samples count.
+// samples count. An audit checks that all paths (remote_write entries) of one server send the same samples in that
+// period.
 func (s *Source) NeedsAudit() (p fsm.Period, isNeeded bool) {
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
@@ -91,7 +96,9 @@ func (s *Source) NeedsAudit() (p fsm.Period, isNeeded bool) {
 	return s.runningAudit().period, true
 }
 
-// NoteAudited notes a request for the running audit.
+// NoteAudited adds a request's samples, scrapes and replica labels to the running audit, which checks that all paths
+// (remote_write entries) of one server send the same samples. A path that lags by more than auditGrace is marked as
+// behind, and is left out of the comparison.
 func (s *Source) NoteAudited(r Audited) {
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
@@ -119,7 +126,9 @@ func (s *Source) NoteAudited(r Audited) {
 	}
 }
 
-// checkPaths begins and ends the audits of a group. The caller holds mu.
+// checkPaths begins and ends the audits of a group. Each server that is sending through at least two paths
+// (remote_write entries) is audited now and then, to check that they carry the same samples. The state of other servers
+// is dropped. The caller holds mu.
 func (g *group) checkPaths() {
 	if len(g.pathInUse) == 0 {
 		g.pathChecks = nil
@@ -143,7 +152,9 @@ func (g *group) checkPaths() {
 }
 
 // advance ends the running audit when its time is up, or starts an audit if one is due. names are the server's paths
-// that are sending.
+// that are sending. An audit compares the samples of these paths (remote_write entries), which requires decoding all
+// their requests. So it is due only to recheck a difference, after the paths or their rates have changed, or every
+// auditEvery.
 func (c *pathCheck) advance(g *group, names []string, now time.Time) {
 	if c.audit != nil {
 		if !now.Before(c.audit.ends) {
@@ -164,6 +175,8 @@ func (c *pathCheck) advance(g *group, names []string, now time.Time) {
 	c.audit = g.beginAudit(names, now)
 }
 
+// spreadOf returns the ratio of the smallest to the largest byte rate among the named sources, which are remote_write
+// entries of one server. It is near 1 if they send alike. A change is a cheap hint that they should be audited again.
 func (g *group) spreadOf(names []string, now time.Time) float64 {
 	least, most := math.Inf(1), 1.0
 	for _, name := range names {
@@ -173,7 +186,9 @@ func (g *group) spreadOf(names []string, now time.Time) float64 {
 	return least / most
 }
 
-// beginAudit starts an audit. Its period is slightly in the future, so that no path has sent samples of it yet.
+// beginAudit starts an audit, which counts the samples that each of a server's paths (remote_write entries) sends for
+// the same period. The period is one scrape interval, within limits. It is slightly in the future by the server's own
+// sample times, so that no path has sent samples of it yet.
 func (g *group) beginAudit(names []string, now time.Time) *audit {
 	length := min(max(g.round(), 3*sendDeadline), presumedInterval)
 	a := &audit{
@@ -189,6 +204,9 @@ func (g *group) beginAudit(names []string, now time.Time) *audit {
 	return a
 }
 
+// endAudit compares the paths (remote_write entries of one server) that kept up during the audit, and stores how they
+// differ in c.difference. A path that was behind, paused or sent nothing is left out, because its count would be too
+// low. If fewer than two paths remain, a difference that was already confirmed stays.
 func (c *pathCheck) endAudit(g *group, names []string, now time.Time) {
 	a := c.audit
 	var paths []*auditedPath

@@ -28,11 +28,14 @@ type PathDifference struct {
 	Samples        map[string]int // by path, of the same period
 }
 
+// isConfirmed reports whether the difference between a server's paths (remote_write entries) is certain enough to
+// report. Another server's scrapes are conclusive immediately. Different sample counts must persist for differsFor.
 func (c *pathCheck) isConfirmed() bool {
 	return c.difference != nil && (c.difference.HasOtherServer || c.endedAt.Sub(c.differsSince) >= differsFor)
 }
 
-// PathDifferences lists the servers whose paths differ.
+// PathDifferences lists the servers whose paths differ. A path is one remote_write entry of a server that has an entry
+// for each node, and all of them should send the same samples. Only confirmed differences are listed.
 func (t *Tracker) PathDifferences() (list []PathDifference) {
 	t.forEachGroup(func(g *group) {
 		for _, server := range slices.Sorted(maps.Keys(g.pathChecks)) {
@@ -44,13 +47,16 @@ func (t *Tracker) PathDifferences() (list []PathDifference) {
 	return list
 }
 
+// hasMoreThan reports whether p has sent clearly more samples of the audited period than other, beyond
+// samplesTolerance.
 func (p *auditedPath) hasMoreThan(other *auditedPath) bool {
 	return float64(p.samples-other.samples) > samplesTolerance*float64(p.samples)
 }
 
 // hasOtherServerThan reports whether p carries scrapes of a different server than other does. The signs are a replica
 // label that other does not have, or, for most targets, scrapes less than a round away from other's scrapes. A scrape
-// that other has merely lost would be a whole round away from its neighbours.
+// that other has merely lost would be a whole round away from its neighbours. p and other are remote_write entries that
+// claim to be of one server, and round is its scrape interval.
 func (p *auditedPath) hasOtherServerThan(other *auditedPath, round time.Duration) bool {
 	isOtherLabel := func(label string) bool { return len(other.labels) > 0 && !slices.Contains(other.labels, label) }
 	lead := 0
@@ -69,7 +75,9 @@ func (p *auditedPath) hasOtherServerThan(other *auditedPath, round time.Duration
 	return lead > 0 || slices.ContainsFunc(p.labels, isOtherLabel)
 }
 
-// comparePaths returns how the paths of an audit differ, or nil.
+// comparePaths returns how the paths of an audit differ, or nil. The paths are remote_write entries of one server, and
+// should have sent the same samples. One is chosen as the reference, and those that differ from it are reported as the
+// ones to correct.
 func (g *group) comparePaths(paths []*auditedPath) *PathDifference {
 	if len(paths) < 2 {
 		return nil
@@ -116,7 +124,7 @@ func (g *group) comparePaths(paths []*auditedPath) *PathDifference {
 func (g *group) roundOf(paths []*auditedPath) time.Duration {
 	for _, p := range paths {
 		watched := &g.sources[p.name].servers
-		if _, several, apart := watched.detectSeveralServers(g.deps.Now()); several && !apart {
+		if _, several, apart := watched.detectSeveralServers(g.deps.Now()); several && !apart { // same targets
 			return presumedInterval
 		}
 	}

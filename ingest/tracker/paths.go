@@ -10,7 +10,9 @@ import (
 // or, for a standby, a path that is up to date. The other paths are spare. Their requests are buffered for a
 // switchover, but otherwise ignored, so a server counts as one standby and one clock, and is compared once.
 
-// IsSpare reports whether source is a spare path, that is, whether another path represents its server.
+// IsSpare reports whether source is a spare path, that is, whether another path represents its server. A path is one
+// remote_write entry of a server that has an entry for each node. The requests of a spare path are buffered, but
+// neither compared nor counted.
 func (t *Tracker) IsSpare(id fsm.GroupID, source string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -18,6 +20,9 @@ func (t *Tracker) IsSpare(id fsm.GroupID, source string) bool {
 	return g != nil && g.isSpare(source)
 }
 
+// isSpare reports whether source is a path (one of several remote_write entries of a server) other than the one that
+// represents its server. The current server is always represented by the current source, even before pathInUse has
+// caught up with a switchover. The caller holds mu.
 func (g *group) isSpare(source string) bool {
 	server := fsm.ServerOf(source)
 	inUse, hasPaths := g.pathInUse[server]
@@ -30,7 +35,8 @@ func (g *group) isSpare(source string) bool {
 	return source != inUse
 }
 
-// addPath makes source the path in use if its server has none yet.
+// addPath makes source the path in use, which is the remote_write entry that represents its server, if the server has
+// none yet. It does nothing for a source whose name has no path.
 func (g *group) addPath(source string) {
 	server := fsm.ServerOf(source)
 	if server == source || g.pathInUse[server] != "" {
@@ -42,7 +48,8 @@ func (g *group) addPath(source string) {
 	g.pathInUse[server] = source
 }
 
-// forgetPaths forgets a server that has no source left.
+// forgetPaths forgets which path (remote_write entry) represents a server, once the group has no source of that server
+// left.
 func (g *group) forgetPaths(server string) {
 	for name := range g.sources {
 		if fsm.ServerOf(name) == server {
@@ -53,7 +60,8 @@ func (g *group) forgetPaths(server string) {
 }
 
 // choosePaths replaces each path in use that has fallen behind another path. A change makes the table of fills read the
-// standby buffer again, so the few seconds by which healthy queues differ do not cause one.
+// standby buffer again, so the few seconds by which healthy queues differ do not cause one. The path in use is the
+// remote_write entry that represents its server. For the current server, it is always the current source.
 func (g *group) choosePaths(current string) {
 	for name, s := range g.sources {
 		server := fsm.ServerOf(name)
@@ -68,7 +76,8 @@ func (g *group) choosePaths(current string) {
 }
 
 // hasOvertaken reports whether s has had clearly newer samples than other for longer than sparsePause, the time that a
-// request takes to fill up. It updates s.leadsSince.
+// request takes to fill up. It updates s.leadsSince. Both are paths (remote_write entries) of one standby, and s should
+// then represent it instead of other.
 func (s *Source) hasOvertaken(other *Source) bool {
 	now := s.group.deps.Now()
 	lead := time.Duration(min(s.newest-other.newest, time.Hour.Milliseconds())) * time.Millisecond
@@ -77,7 +86,8 @@ func (s *Source) hasOvertaken(other *Source) bool {
 }
 
 // hasOutlasted reports whether s kept sending after other fell silent, and is not far behind it. The server has then
-// stopped, and s may be the only path with its last samples.
+// stopped, and s may be the only path with its last samples. Both are paths (remote_write entries) of that server. A
+// lead of up to burstGap counts as the same burst of requests.
 func (s *Source) hasOutlasted(other *Source) bool {
 	isUpToDate := s.newest >= other.newest-other.silenceTimeout().Milliseconds()
 	return s.pace.last.Sub(other.pace.last) > burstGap && isUpToDate && other.isSilent(s.group.deps.Now())
@@ -101,7 +111,8 @@ func (t *Tracker) IsGroupSilent(id fsm.GroupID) bool {
 
 // leaveOutSpares removes the standbys' spare paths from arrivals, so that a standby takes over through its path in use,
 // whose requests have been examined and counted. A spare path is kept if the path in use has missed a request or is
-// behind.
+// behind. arrivals is the input of the switchover rule. A path is one of several remote_write entries of a server, and
+// all but the one in use are spare.
 func (g *group) leaveOutSpares(arrivals map[string]fsm.Arrival, state *fsm.Group) {
 	for name, spare := range arrivals {
 		server := fsm.ServerOf(name)

@@ -18,6 +18,8 @@ type recentIDs struct {
 
 const recentIDsMax = 256
 
+// add remembers a request id, replacing the oldest one if the list is full, and reports whether it was already there. A
+// rare collision of the shortened ids only leaves one request out of a rate.
 func (r *recentIDs) add(id fsm.RequestID) (isRepeat bool) {
 	short := binary.LittleEndian.Uint32(id[:])
 	isRepeat = slices.Contains(r.ids, short)
@@ -31,7 +33,8 @@ func (r *recentIDs) add(id fsm.RequestID) (isRepeat bool) {
 }
 
 // NoteBody adds a request to its source's rate, unless it repeats a recent request. It returns the bytes that were
-// counted.
+// counted. A standby that repeats its requests would otherwise look larger than the current source, and could take
+// over.
 func (s *Source) NoteBody(id fsm.RequestID, bytes int) (counted int) {
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()

@@ -9,7 +9,8 @@ import (
 // how long a round is. Other series are the fallback, because an allow-list may drop `up`, and a new leader may hear
 // only a standby.
 
-// round returns how long the group's sources take at most until they send the same series again, or 0.
+// round returns how long the group's sources take at most until they send the same series again, or 0. That is the
+// shortest scrape interval according to `up` or, until that is known, according to any series.
 func (g *group) round() time.Duration { return cmp.Or(g.knownRound, g.seriesRound) }
 
 // sparseSpacing is the mean time between a server's scrapes above which removing a few targets can leave a pause of any
@@ -17,7 +18,8 @@ func (g *group) round() time.Duration { return cmp.Or(g.knownRound, g.seriesRoun
 const sparseSpacing = 2500 * time.Millisecond
 
 // leastInterval returns a lower bound for the usual request interval of the group's sources, or 0 if none is needed.
-// With long rounds and few targets, past pauses say little about the pauses after some pods are deleted.
+// With long rounds and few targets, past pauses say little about the pauses after some pods are deleted. The bound
+// keeps such a pause from counting as silence, which would cause a switchover. A round is the scrape interval.
 func (g *group) leastInterval() time.Duration {
 	if slow := g.slowInterval(); slow > 0 {
 		return slow
@@ -30,7 +32,8 @@ func (g *group) leastInterval() time.Duration {
 }
 
 // NeedsSeries reports whether the caller should pass a decoded request's series to NoteSeries, and whether only `up` is
-// wanted. Series are needed for a few minutes at most.
+// wanted. Series are needed for a few minutes at most. The tracker learns the scrape interval from them, while it knows
+// none and the source is new to this leader.
 func (s *Source) NeedsSeries() (isNeeded, isOnlyUp bool) {
 	g := s.group
 	g.mu.Lock()
@@ -38,7 +41,9 @@ func (s *Source) NeedsSeries() (isNeeded, isOnlyUp bool) {
 	return g.knownRound == 0 && g.seriesRound == 0 && s.pace.isNew(), g.hasUp
 }
 
-// NoteSeries learns the length of a round from samples of any series, treating each series like a target.
+// NoteSeries learns the length of a round from samples of any series, treating each series like a target. A round is
+// the scrape interval; a pause of that length must not count as silence. The result is capped at one minute, or at
+// slowestRound if the group has `up`.
 func (s *Source) NoteSeries(samples []Scrape) {
 	g := s.group
 	g.mu.Lock()

@@ -25,12 +25,16 @@ type watchState interface {
 
 var _ watchState = (*fsm.FSM)(nil)
 
-// slowInterval is leastInterval for a group that has only slow jobs. It returns 0 for other groups.
+// slowInterval returns a lower bound for the usual request interval in a group whose jobs all scrape less often than
+// once a minute, and 0 for other groups. It allows for the longest likely pause between two scrapes, so that this pause
+// does not count as silence: the whole scrape interval with few targets, and proportionally less with many.
 func (g *group) slowInterval() time.Duration {
 	return intervalFor(g.slowRound() * pauseInSpacings / time.Duration(max(g.targetCount, pauseInSpacings)))
 }
 
-// slowRound returns the shortest scrape interval of the group if that is, or may be, over a minute. Otherwise it returns 0.
+// slowRound returns the shortest scrape interval of the group if that is, or may be, over a minute. Otherwise it
+// returns 0. While the interval is unknown, it is guessed, unless a source sends so steadily that long pauses need not
+// be expected.
 func (g *group) slowRound() time.Duration {
 	round := g.round()
 	if round == 0 && !g.hasBusySource() {
@@ -43,7 +47,8 @@ func (g *group) slowRound() time.Duration {
 }
 
 // presumedRound guesses the round of a group before this leader has seen any target twice: the interval in the
-// replicated state, or else slowestRound. It returns 0 if the group has no `up`.
+// replicated state, or else slowestRound. It returns 0 if the group has no `up`. A round is the scrape interval.
+// Guessing too long only delays a switchover, whereas guessing too short causes a needless one.
 func (g *group) presumedRound() time.Duration {
 	var watch fsm.GapWatch
 	if state, hasWatch := g.deps.State.(watchState); hasWatch {
@@ -55,7 +60,8 @@ func (g *group) presumedRound() time.Duration {
 	return cmp.Or(time.Duration(watch.Interval)*time.Millisecond, slowestRound)
 }
 
-// hasBusySource reports whether some source has sent for a minute with hardly a pause.
+// hasBusySource reports whether some source has sent for a minute with hardly a pause. The group then need not be
+// presumed to scrape slowly. The minute may also have been learned from the time of earlier leaders (learnedSending).
 func (g *group) hasBusySource() bool {
 	for _, s := range g.sources {
 		p := &s.pace

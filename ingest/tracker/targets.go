@@ -18,7 +18,8 @@ type comparedTargets struct {
 	standbys map[string]TargetComparison
 }
 
-// NoteTargets notes how the targets of each standby compare with those of the source that is current in an epoch.
+// NoteTargets notes how the targets of each standby compare with those of the source that is current in an epoch. The
+// switchover rule uses that to replace a current source that lacks targets, and to prefer a standby that lacks none.
 func (t *Tracker) NoteTargets(id fsm.GroupID, epoch uint64, standbys map[string]TargetComparison) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -75,7 +76,8 @@ func (t *Tracker) NoteHeldBack(id fsm.GroupID) {
 	}
 }
 
-// MayGiveUp reports whether a source may drop a request that has to wait for more than a few seconds.
+// MayGiveUp reports whether a source may drop a request that has to wait for more than a few seconds. That is assumed
+// of every sender that is not known to keep retrying. Its requests are never rejected in order to wait for a standby.
 func (t *Tracker) MayGiveUp(id fsm.GroupID, source string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
