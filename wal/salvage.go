@@ -46,7 +46,9 @@ func Salvage(dir string, fn func(Entry) error) (first, last uint64, err error) {
 	return first, last, nil
 }
 
-// surveyLeniently is surveyDir for a directory in which any file may be damaged or missing.
+// surveyLeniently is surveyDir for a directory in which any file may be damaged or missing. It lists the segments that
+// it can find. If the file "first", which says where the log begins, is unusable, it assumes that nothing was deleted.
+// An unknown format or missing permissions are still errors, because they are not damage.
 func surveyLeniently(dir string) (survey, error) {
 	first, err := openBounds(osFS{}, dir, os.O_RDONLY)
 	switch {
@@ -64,7 +66,8 @@ func surveyLeniently(dir string) (survey, error) {
 	return found, err
 }
 
-// salvageSegment calls fn for the intact frames of a segment, up to index end.
+// salvageSegment calls fn for the intact frames of a segment, up to index end. After a damaged frame, or one whose
+// index is out of sequence, it searches for the next valid frame and continues there.
 func salvageSegment(dir string, name segmentName, end uint64, fn func(frame) error) error {
 	file, err := osFS{}.Open(OpOpen, filepath.Join(dir, name.String()), os.O_RDONLY)
 	if err != nil {
@@ -98,6 +101,8 @@ func salvageSegment(dir string, name segmentName, end uint64, fn func(frame) err
 // lenientFile reads zeros where the disk reports an error, so that a bad sector costs only the entries in it.
 type lenientFile struct{ File }
 
+// ReadAt reads p in one call if it can. After an I/O error, it reads each sector separately, and fills the unreadable
+// ones with zeros, which later fail their frames' checksums.
 func (f lenientFile) ReadAt(op Op, p []byte, off int64) (int, error) {
 	const blockBytes = 512
 	if n, err := f.File.ReadAt(op, p, off); err == nil || errors.Is(err, io.EOF) {

@@ -21,6 +21,7 @@ type syncTimes struct {
 	ended time.Time // end of the last sync
 }
 
+// add records the duration of a sync that has just ended, replacing the oldest one.
 func (s *syncTimes) add(took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
