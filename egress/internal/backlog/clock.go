@@ -26,7 +26,9 @@ type Clock struct {
 }
 
 // Present returns the earlier and the later of the two estimates, in Unix milliseconds. While no samples arrive, the
-// estimate from the samples advances with the monotonic clock. Before the first sample, the range is unbounded.
+// estimate from the samples advances with the monotonic clock. Before the first sample, the range is unbounded. The two
+// estimates are the node's clock and the newest sample time of any source. For the earlier one, a forward step of the
+// node's clock is ignored for clockStepDistrust, so that a wrong clock does not make waiting samples look too old.
 func (c *Clock) Present() (earliest, latest int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

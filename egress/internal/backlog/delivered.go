@@ -9,7 +9,9 @@ import (
 
 // Delivered iterates over the batches in the index range (after, limit] that were delivered to a destination. It finds
 // only those for which the log still contains both the batch and the cursor command that passed it. It omits batches
-// that were dropped without being sent, or were written before the destination was added.
+// that were dropped without being sent, or were written before the destination was added. It also ignores cursor
+// commands that cover only some groups: those of a lane other than the common one or an overtaken part, and those that
+// left batches to another lane (Deferred).
 func (l Log) Delivered(ctx context.Context, destination string, after, limit uint64) iter.Seq2[*Batch, error] {
 	return func(yield func(*Batch, error) bool) {
 		after := max(after, l.Entries.First())

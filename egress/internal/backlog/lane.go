@@ -82,7 +82,8 @@ func Lanes(d *fsm.Destination) []Lane {
 	return list
 }
 
-// LaneOf returns the lane that delivers the new batches of a group.
+// LaneOf returns the lane that delivers the new batches of a group. That is the isolated lane of its tenant or of the
+// group itself, if there is one, and otherwise the common lane.
 func LaneOf(d *fsm.Destination, id fsm.GroupID) Lane {
 	if key, isApart := d.LaneOf(id); isApart {
 		return StoredLane(d.Name, key)

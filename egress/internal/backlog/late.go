@@ -6,7 +6,8 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// readLate decodes an accepted late batch into r.last.
+// readLate decodes an accepted late batch into r.last. It counts as Accepted only for the late lane of a destination
+// that is to get it, and for a replay that covers it. All other lanes pass it without sending it.
 func (r *Reader) readLate(entry []byte) error {
 	_, command, err := fsm.Decode(entry)
 	if err != nil {
@@ -32,7 +33,8 @@ func (r *Reader) readLate(entry []byte) error {
 func (b *Batch) IsInBacklogs() bool { return b.Kind == Accepted || b.Kind == LateOfOthers }
 
 // IsReplayedBy reports whether a destination's replay sends the batch, assuming that the batch is within the replay's
-// range. A replay omits the late batches that were not yet delivered when it started.
+// range. A replay omits the late batches that were not yet delivered when it started. The late lane delivers those
+// itself; r.Except has its cursor at that time.
 func (b *Batch) IsReplayedBy(r *fsm.Replay, destination string) bool {
 	if !b.IsInBacklogs() || !r.Carries(b.Group, b.Index) {
 		return false
@@ -44,7 +46,8 @@ func (b *Batch) IsReplayedBy(r *fsm.Replay, destination string) bool {
 	return b.Late.IsFor(destination) && (!wasWaiting || b.Index <= passed)
 }
 
-// lanesOwingLate is Debts.LanesOwing for a late batch.
+// lanesOwingLate returns the lanes that still have to deliver a late batch: the late lane, if its cursor has not passed
+// the batch, and a running replay that covers it.
 func lanesOwingLate(d *fsm.Destination, b *Batch) (list []Lane) {
 	if lane, exists := d.Tenants[fsm.LateLane]; exists && lane.Cursor < b.Index && b.Late.IsFor(d.Name) {
 		list = append(list, LateLane(d.Name))

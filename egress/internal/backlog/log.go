@@ -1,4 +1,23 @@
 // Package backlog reads the log as one cursor of a destination sees it.
+//
+// # Terms
+//
+//   - batch: one write request of a source, stored as an entry of the Raft log.
+//   - group: the Prometheus servers (sources) of one tenant that scrape the same targets, such as an HA pair.
+//   - destination: a remote-write endpoint to which the log is delivered; the storage is the database behind it.
+//   - cursor: the log index up to which a lane has dealt with its batches; a cursor command is the log entry that moves
+//     it.
+//   - lane: one cursor of a destination with its own delivery. The common lane sends the live samples. An isolated lane
+//     serves one failing or large tenant, or one failing group. Other lanes send a replay, an overtaken part or the
+//     late batches.
+//   - backlog: the batches that a lane still has to deliver.
+//   - replay: an operator's request to send batches again that the cursor has already passed.
+//   - overtaken part: a backlog that the common cursor has jumped over (newest_first), so that new samples go first.
+//   - late batch: a batch that entered the log after newer samples of its group, for example to close a gap.
+//   - accepted: the replicated state machine (package fsm) has taken the batch for delivery; the log also contains
+//     batches that it has not taken.
+//   - key: the name of a lane in the replicated state. fsm.Destination.Tenants has the cursors of all lanes but the
+//     common one under these keys, and fsm calls such lanes "apart".
 package backlog
 
 import (
@@ -40,7 +59,8 @@ func (b *Batch) TimeRange() (oldest, newest int64) {
 }
 
 // BelievedTime returns the time of the newest sample, capped at fsm.FutureMax after the batch was accepted. For a batch
-// without samples it returns math.MinInt64.
+// without samples it returns math.MinInt64. The cap keeps a source whose clock is ahead from making all other samples
+// look old.
 func (b *Batch) BelievedTime() int64 {
 	if b.Counts.Samples() == 0 {
 		return math.MinInt64
@@ -86,7 +106,8 @@ func (r *Reader) Close() { r.entries.Close() }
 // Unread makes Next return the last entry again.
 func (r *Reader) Unread() { r.isUnread = true }
 
-// Next returns the next entry of the log. It returns io.EOF if there is none up to the index limit.
+// Next returns the next entry of the log. It returns io.EOF if there is none up to the index limit. The entry's Kind
+// says what it means for the reader's lane: a batch of a group that the lane does not carry is Other.
 func (r *Reader) Next(limit uint64) (*Batch, error) {
 	if r.isUnread {
 		r.isUnread = false

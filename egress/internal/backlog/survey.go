@@ -43,7 +43,8 @@ type Extent struct {
 	WithHistograms []fsm.GroupID // the Groups that have native histograms
 }
 
-// Extent summarizes the entries in the index range (after, to]. after must not decrease from call to call.
+// Extent summarizes the entries in the index range (after, to]. after must not decrease from call to call. Entries up
+// to after are forgotten, and only entries that no earlier call has seen are read from the log.
 func (s *Survey) Extent(ctx context.Context, after, to uint64) (Extent, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,11 +95,15 @@ func (s *Survey) Locate(from, to int64) (after, limit uint64) {
 	return after, limit
 }
 
+// endsBefore reports whether b must start a new period of the survey, because p has reached its limit of time or
+// entries. Short periods keep the survey's answers close to the requested range.
 func (p *period) endsBefore(b *Batch) bool {
 	hasLasted := IsLater(b.Time, p.began, periodLength) || IsLater(b.BelievedTime(), p.firstNewest, periodLength)
 	return hasLasted || b.Index-p.first >= periodEntries
 }
 
+// add adds a batch with samples to the survey. It extends the last period (a summary of a few seconds of the log) or
+// starts a new one, and records that the batch's group has samples, and perhaps histograms, at this index.
 func (s *Survey) add(b *Batch) {
 	if n := len(s.periods); n == 0 || s.periods[n-1].endsBefore(b) {
 		s.periods = append(s.periods, period{
