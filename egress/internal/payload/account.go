@@ -99,7 +99,8 @@ func NewAccount(b *backlog.Batch) *Account {
 // IsLeft reports whether the account is left to an isolated lane.
 func (a *Account) IsLeft() bool { return a.LeftTo.IsIsolated() }
 
-// Outcomes returns how many of the account's samples have an outcome.
+// Outcomes returns how many of the account's samples have an outcome. The cursor may pass the account only if that
+// equals the number of its samples.
 func (a *Account) Outcomes() uint64 {
 	n := a.Tally.total()
 	for i := range a.Letters {

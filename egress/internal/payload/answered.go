@@ -14,7 +14,9 @@ type answeredPiece struct {
 	isOutOfOrder bool
 }
 
-// keepAnswered keeps a piece for AnsweredSeries. reason is why the samples that were not delivered were dropped.
+// keepAnswered keeps a piece for AnsweredSeries. reason is why the samples that were not delivered were dropped. It
+// keeps only pieces that were delivered at least in part, or refused as out of order. Their series later show whether
+// such refusals were harmless repeats or a real loss.
 func (a *Account) keepAnswered(p Piece, protocol wire.Protocol, delivered uint64, reason string) {
 	if a.Backlog.Samples == 0 { // a probe
 		return

@@ -79,6 +79,8 @@ func (r *Request) Decode() iter.Seq[*Contents] {
 	}
 }
 
+// listSeries fills c.Series from the decoded body. A body may contain a series several times, so it merges these
+// records by their hash. It also notes whether any series has samples at several times.
 func (c *Contents) listSeries() {
 	at, numbers := make(map[uint64]int, len(c.body.Series)), make([]int32, len(c.body.Series))
 	for i := range c.body.Series {
@@ -122,7 +124,7 @@ func (c *Contents) Jobs() [][]Series {
 }
 
 // Spread returns up to n series that have samples: the series with the newest sample, and others evenly spaced from the
-// first to the last.
+// first to the last. They serve as probes that represent the whole piece.
 func (c *Contents) Spread(n int) []Series { return c.SpreadUpTo(n, math.MaxInt64) }
 
 // SpreadUpTo is like Spread, but considers only series that have a sample at or before at.

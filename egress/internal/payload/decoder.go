@@ -31,7 +31,8 @@ type Filter struct {
 	WithoutExemplars, WithoutHistograms, WithoutMetadata bool
 }
 
-// ProtocolFor returns the protocol in which a body of the log is sent.
+// ProtocolFor returns the protocol in which a body of the log is sent. A 1.0 body is never converted to 2.0, because it
+// lacks data that 2.0 needs.
 func (f *Filter) ProtocolFor(stored wire.Protocol) wire.Protocol {
 	if f.IsOnlyV1.Load() {
 		return wire.V1
@@ -48,7 +49,9 @@ func (f *Filter) OldestAllowed() int64 {
 	return present - f.AgeLimit.Milliseconds()
 }
 
-// AgeReason returns the reason for samples that AgeLimit drops.
+// AgeReason returns the reason for samples that AgeLimit drops. The log holds samples that are dropped as too_old for a
+// replay, but not those dropped as age_limit. So too_old is used while held samples are being replayed, and below
+// feature level 2, which introduced age_limit.
 func (f *Filter) AgeReason() string {
 	if f.HoldsAged || f.Clock.State.FeatureLevel() < fsm.Level2 {
 		return fsm.DroppedTooOld
@@ -129,6 +132,7 @@ func (d *Decoder) MustDecode(b *backlog.Batch) bool {
 }
 
 // Decode decodes a batch and applies the filter; Body returns the result. dropped counts the samples that were removed.
+// Samples that the batch's header counts, but that are neither left nor removed for a known reason, count as invalid.
 func (d *Decoder) Decode(b *backlog.Batch) (dropped Tally, err error) {
 	d.freeLargeBuffers()
 	if d.raw, err = b.Decompress(d.raw); err != nil {
@@ -150,6 +154,10 @@ func (d *Decoder) Decode(b *backlog.Batch) (dropped Tally, err error) {
 	return dropped, nil
 }
 
+// changeBody turns the decoded batch into what the destination gets, and adds the removed samples to dropped. It
+// removes the data that is disabled or too old, and applies write_relabel_configs. Then it converts the body to remote
+// write 1.0 if necessary, or else moves 2.0 exemplars to their samples' series, or else removes invalid series
+// (body.Bad).
 func (d *Decoder) changeBody(b *backlog.Batch, dropped *Tally) error {
 	for _, c := range d.cutsFor(b) {
 		gone, err := d.keepOnly(c.Selection)
@@ -194,7 +202,8 @@ func (d *Decoder) keepOnly(sel wire.Selection) (gone uint64, err error) {
 	return before - counts.Samples(), d.replaceBody(raw, d.body.Protocol)
 }
 
-// replaceBody makes raw the current body, and scans it. raw may have been written into d.spare.
+// replaceBody makes raw the current body, and scans it. raw may have been written into d.spare. The two buffers then
+// swap roles, so that the next change can read one and write the other without allocating.
 func (d *Decoder) replaceBody(raw []byte, p wire.Protocol) error {
 	if len(raw) == 0 || len(d.raw) == 0 || &raw[0] != &d.raw[0] {
 		d.raw, d.spare = raw, d.raw
@@ -203,7 +212,8 @@ func (d *Decoder) replaceBody(raw []byte, p wire.Protocol) error {
 	return d.body.Scan(raw, p, wire.Labels{})
 }
 
-// Compress returns the decoded batch as it is sent.
+// Compress returns the decoded batch as it is sent. It reuses the body from the log if that is unchanged and already
+// compressed with Snappy.
 func (d *Decoder) Compress(b *backlog.Batch) wire.Part {
 	if !d.isChanged && !b.IsZstd() {
 		return wire.Part{Body: slices.Clone(b.Body), Counts: d.body.Counts}
@@ -221,6 +231,7 @@ func (d *Decoder) Hashes() []uint64 {
 	return list
 }
 
+// freeLargeBuffers releases buffers that have grown beyond grownMax, so that one huge batch does not pin their memory.
 func (d *Decoder) freeLargeBuffers() {
 	if cap(d.raw)+cap(d.spare) > grownMax {
 		d.raw, d.spare = nil, nil

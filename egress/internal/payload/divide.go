@@ -18,7 +18,9 @@ type Inspection struct {
 	histograms   map[uint64]bool // the series that have a histogram
 }
 
-// Inspect decodes the pieces, and removes damaged ones: pieces are joined unread, so damage may show only now.
+// Inspect decodes the pieces, and removes damaged ones: pieces are joined unread, so damage may show only now. The
+// result has the facts that headers do not tell, such as whether a series has several samples. They determine how the
+// request can be divided.
 func (r *Request) Inspect() *Inspection {
 	in, hasRepeats := &Inspection{Request: r, histograms: map[uint64]bool{}}, false
 	var good []Piece
@@ -57,7 +59,8 @@ func (r *Request) Inspect() *Inspection {
 	return in
 }
 
-// isMixed reports whether the request has both series with histograms and series with only floats.
+// isMixed reports whether the request has both series with histograms and series with only floats. A storage's
+// out-of-order window may cover only floats, so such a request may have to be divided by kind.
 func (in *Inspection) isMixed() bool {
 	if len(in.histograms) == 0 || in.counts.Floats == 0 {
 		return false
@@ -114,7 +117,8 @@ func (in *Inspection) ByAge() Division {
 	return in.ByTime()
 }
 
-// ByPiece divides a request of several pieces into at most n, between groups if it has several.
+// ByPiece divides a request of several pieces into at most n, between groups if it has several. The parts must be sent
+// in order only if they are of one group and share a series.
 func (in *Inspection) ByPiece(n int) Division {
 	r := in.Request
 	d, lists := Division{InOrder: in.sharesSeries}, chunks(r.Pieces, n)
@@ -165,6 +169,8 @@ func (in *Inspection) ByJob(n int) Division { return in.byLists(joinChunks(in.Ne
 // BySeries divides a single piece into at most n.
 func (in *Inspection) BySeries(n int) Division { return in.byLists(chunks(in.Newest.Series, n)) }
 
+// byLists divides a request with a single piece into one request for each list of series. The first one also gets the
+// metadata that belongs to no series.
 func (in *Inspection) byLists(lists [][]Series) (d Division) {
 	for i, list := range lists {
 		d.Parts = append(d.Parts, in.Request.With(in.Newest.takeSeries(list, i == 0)))
@@ -172,7 +178,8 @@ func (in *Inspection) byLists(lists [][]Series) (d Division) {
 	return d
 }
 
-// KeepNewest reduces a single piece to the newest sample of each series. The others count as dropped.
+// KeepNewest reduces a single piece to the newest sample of each series. The others count as dropped. A storage without
+// an out-of-order window accepts only these samples a second time.
 func (in *Inspection) KeepNewest(reason string) Division {
 	c, sel := in.Newest, withoutExtras()
 	sel.Pick = wire.NewestSample

@@ -38,7 +38,8 @@ func (a *Account) Join(next *Account) {
 	}
 }
 
-// recordCut records that the samples before a time are dropped.
+// recordCut records that the samples before a time are dropped. Lost uses that to report only the beginning of the
+// account's period as missing.
 func (a *Account) recordCut(before int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -46,7 +47,9 @@ func (a *Account) recordCut(before int64) {
 }
 
 // Lost returns the period for which the account's samples did not reach the destination, and the main reason. cause is
-// empty if at most some series are missing. All samples must already have an outcome.
+// empty if at most some series are missing. All samples must already have an outcome. If the samples before some time
+// were dropped (cutBefore) and later ones were delivered, the period ends at that time, provided that the drop hit most
+// samples or the whole first batch.
 func (a *Account) Lost() (p fsm.Period, cause string) {
 	var most, all uint64
 	for _, reason := range lossReasons {

@@ -3,6 +3,27 @@
 //
 // A Request consists of Pieces. Each piece belongs to an Account, which records how many of its samples were delivered,
 // dropped or turned into dead letters.
+//
+// # Terms
+//
+//   - batch: one write request of a source, stored as an entry of the Raft log.
+//   - group: the Prometheus servers (sources) of one tenant that scrape the same targets, such as an HA pair.
+//   - destination: a remote-write endpoint to which the log is delivered; the storage is the database behind it.
+//   - cursor: the log index up to which a lane has dealt with its batches; a cursor command is the log entry that moves
+//     it.
+//   - lane: one cursor of a destination with its own delivery. The common lane sends the live samples. An isolated lane
+//     serves one failing or large tenant, or one failing group. Other lanes send a replay, an overtaken part or the
+//     late batches.
+//   - regrouped window: consecutive batches rearranged by series, so that labels are sent once for many samples.
+//   - outcome: what became of a sample: delivered, dropped for a reason, or turned into a dead letter.
+//   - dead letter: refused samples that are kept in the log, so that an operator can inspect or retry them.
+//   - probe: a request with a single sample that is sent only to learn how the destination responds.
+//   - repeat: a sample that is sent again although the storage may already have it.
+//   - late batch: a batch that entered the log after newer samples of its group, for example to close a gap.
+//   - replay: an operator's request to send batches again that the cursor has already passed.
+//   - hold: a range of the log that is kept for a replay, because the destination refused its samples as too old.
+//   - gap: a period for which a group's samples are missing.
+//   - extras: exemplars and metadata.
 package payload
 
 import (
@@ -73,6 +94,7 @@ func (s Size) Fits(limit Size) bool {
 func (r *Request) Group() fsm.GroupID { return r.Pieces[0].Account.Group }
 
 // Span returns an upper bound on the time between two samples of one series that the planner has put into the request.
+// The longer it is, the larger the out-of-order window that a storage needs to accept the request a second time.
 func (r *Request) Span() (span time.Duration) {
 	for _, p := range r.Pieces {
 		if len(r.Pieces) > 1 {
@@ -127,7 +149,8 @@ func (r *Request) Body() ([]byte, error) {
 	return wire.MergeV2(nil, bodies...)
 }
 
-// Count counts all samples of the request: the given number as delivered, and the others as dropped for a reason.
+// Count counts all samples of the request: the given number as delivered, and the others as dropped for a reason. A
+// response does not say which samples it stored, so the delivered ones are attributed to the first pieces.
 func (r *Request) Count(delivered uint64, reason string) {
 	for _, p := range r.Pieces {
 		n := min(delivered, p.Counts.Samples())
