@@ -28,7 +28,8 @@ type burst struct {
 	limitedSince time.Time // the first 429 since a request was accepted or halved
 }
 
-// burstOf returns the burst of a tenant. The caller holds the lock.
+// burstOf returns the burst of a tenant. The caller holds the lock. It creates the burst if necessary, and forgets an
+// accepted size after acceptedMemory, because the tenant's limit may have changed.
 func (p *Pace) burstOf(tenant string) *burst {
 	if len(p.bursts) > fsm.GroupsMax {
 		clear(p.bursts)
@@ -44,6 +45,8 @@ func (p *Pace) burstOf(tenant string) *burst {
 	return b
 }
 
+// recordAccepted records that a request with this many samples was accepted, so that a later 429 is not blamed on such
+// a size. If it ends a run of 429 responses, it remembers how long waiting took to help.
 func (b *burst) recordAccepted(samples int) {
 	if samples >= b.accepted {
 		b.accepted = samples
@@ -55,6 +58,7 @@ func (b *burst) recordAccepted(samples int) {
 	}
 }
 
+// recordLimited records when a tenant's run of 429 responses began, to measure how long waiting takes to help.
 func (p *Pace) recordLimited(tenant string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -64,6 +68,8 @@ func (p *Pace) recordLimited(tenant string) {
 }
 
 // MayPassLater reports whether a request that has got 429 for limitedFor may still be accepted without being divided.
+// That is assumed if a request of its size was recently accepted, or if it has waited less than a minimum time, or less
+// than was enough the last time.
 func (p *Pace) MayPassLater(tenant string, samples uint64, limitedFor time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

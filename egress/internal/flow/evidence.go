@@ -43,6 +43,9 @@ func (e *Evidence) Now() Moment {
 	return e.clock
 }
 
+// recordAccepted records an acceptance for each group of r. began is when the attempt started, or zero if it is not to
+// serve as proof. isStored is false if the destination responded properly but did not store the samples; they then do
+// not advance the sample time that the group has reached in the storage.
 func (e *Evidence) recordAccepted(r *payload.Request, began Moment, isStored bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -122,14 +125,16 @@ func (e *Evidence) IsAccepted(id fsm.GroupID) bool {
 	return e.groups[id].accepted > e.groups[id].failed
 }
 
-// isInDoubt reports whether no request of the group was accepted since the last failure of any group.
+// isInDoubt reports whether no request of the group was accepted since the last failure of any group. Such a group has
+// not yet shown that it has recovered from an outage.
 func (e *Evidence) isInDoubt(id fsm.GroupID) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.failed > e.groups[id].accepted
 }
 
-// HasProofAfter reports whether the destination has accepted an attempt that started after since.
+// HasProofAfter reports whether the destination has accepted an attempt that started after since. That shows that it is
+// not refusing everything, so a refusal can be blamed on the refused samples.
 func (e *Evidence) HasProofAfter(since Moment) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -146,7 +151,8 @@ type Others struct {
 	Reached int64
 }
 
-// Others returns how the groups other than id have fared after since.
+// Others returns how the groups other than id have fared after since. The sender uses that to tell an outage from a
+// failure of one tenant or group, which can then get its own lane.
 func (e *Evidence) Others(id fsm.GroupID, since Moment) (o Others) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

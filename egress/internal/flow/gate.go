@@ -1,6 +1,28 @@
 // Package flow decides when a request may be sent, and how large it may be. It learns that from the responses.
 //
 // A destination has one Gate, Pace, Evidence and Drops. Each of its lanes has a Queue at the gate, and a Health.
+//
+// # Terms
+//
+//   - group: the Prometheus servers (sources) of one tenant that scrape the same targets, such as an HA pair.
+//   - destination: a remote-write endpoint to which the log is delivered; the storage is the database behind it.
+//   - lane: one cursor of a destination with its own delivery. The common lane sends the live samples. An isolated lane
+//     serves one failing or large tenant, or one failing group. Other lanes send a replay, an overtaken part or the
+//     late batches.
+//   - overtaken part: a backlog that the common cursor has jumped over (newest_first), so that new samples go first.
+//   - late batch: a batch that entered the log after newer samples of its group, for example to close a gap.
+//   - piece: a body with samples of one group, such as a batch; a request consists of one or more pieces.
+//   - probe: a request with a single sample that is sent only to learn how the destination responds.
+//   - failure: an attempt that says nothing about its samples, such as a timeout, a 429 or a 503.
+//   - refusal: a response that rejects samples, such as a 400.
+//   - live samples: those of the common lane.
+//   - ticket: a request that waits at the Gate, or is in flight.
+//   - hanging: in flight for much longer than recent requests took; see overdueAfter.
+//   - turn: a counter of admitted requests, by which lanes, tenants and groups that have waited longest go first.
+//   - moment: a logical time that orders attempts and responses.
+//   - proof: an accepted request, which shows that the destination is not refusing everything.
+//   - burst: the number of samples that a tenant may send in one request, as learned from 429 responses.
+//   - stored and decoded size: the bytes of a request's Snappy body, and of that body after decompression.
 package flow
 
 import (
@@ -106,7 +128,8 @@ func (g *Gate) change(do func()) {
 	}
 }
 
-// choose returns the next request to be sent, or nil.
+// choose returns the next request to be sent, or nil. A live request goes first. Otherwise it takes the lane whose last
+// turn was longest ago, provided that there is room left.
 func (g *Gate) choose(l *admissionPass) (best *Ticket) {
 	g.busy = slices.DeleteFunc(g.busy, func(q *Queue) bool { return len(q.waiting) == 0 })
 	for _, q := range g.busy {
@@ -127,7 +150,9 @@ func (g *Gate) choose(l *admissionPass) (best *Ticket) {
 }
 
 // mustYield reports whether a lane must leave the link to the live samples. Connections share a link equally, and live
-// requests are sent one at a time, so even one other request would take half of the bandwidth from them.
+// requests are sent one at a time, so even one other request would take half of the bandwidth from them. Only overtaken
+// parts and late batches yield, and only while live samples are delayed (isLiveLate). They still send one request every
+// yieldMax.
 func (g *Gate) mustYield(q *Queue, l *admissionPass) bool {
 	mayYield := q.isOvertaken || q.isLate
 	if !mayYield || !g.isLiveLate {
@@ -139,7 +164,8 @@ func (g *Gate) mustYield(q *Queue, l *admissionPass) bool {
 	return len(q.inFlight) > 0 || l.isPending(q.lastEnd.Add(yieldMax))
 }
 
-// hasRoomLeftFor reports whether a request of a lane other than the live one may be sent now.
+// hasRoomLeftFor reports whether a request of a lane other than the live one may be sent now. It may if it fits beside
+// the requests in flight, not counting those that hang, or if all of these are live.
 func (g *Gate) hasRoomLeftFor(next *Ticket, l *admissionPass) bool {
 	var others load
 	requests := 0
@@ -159,6 +185,8 @@ func (g *Gate) hasRoomLeftFor(next *Ticket, l *admissionPass) bool {
 	return requests < g.pace.limits.Shards && l.fits(next, others)
 }
 
+// admit moves a waiting request into flight, and wakes its sender. It records the turn for the request's lane, group
+// and tenant, so that others go first next time. The caller holds the lock.
 func (g *Gate) admit(t *Ticket) {
 	q := t.queue
 	q.waiting = without(q.waiting, t)

@@ -88,7 +88,9 @@ func (h *Health) RecordAccepted(r *payload.Request, began Moment, isStored bool)
 	h.set(Up, "")
 }
 
-// RecordFailure records that a request was not accepted. Any of its groups may be the cause.
+// RecordFailure records that a request was not accepted. Any of its groups may be the cause. If the lane was already
+// failing, and the destination has accepted another request since the lane's last failure, the failure counts in
+// Report.FailedAlone: its cause is the lane, not an outage.
 func (h *Health) RecordFailure(r *payload.Request, state, why string, isAboutTenant bool) {
 	accepted := h.evidence.recordFailure(r)
 	h.mu.Lock()

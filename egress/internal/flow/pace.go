@@ -73,6 +73,8 @@ type learnedLimit struct {
 	at    time.Time
 }
 
+// get returns the current limit, which is at most configured. The learned value doubles for each limitDoubles since it
+// was set, because the destination's limit may have been raised.
 func (l *learnedLimit) get(configured int) int {
 	doubled := time.Since(l.at) / limitDoubles
 	if l.value == 0 || doubled > 30 {
@@ -106,7 +108,9 @@ func (p *Pace) room() load {
 	return load{bytes: p.flight, samples: p.samples}
 }
 
-// Limit returns the largest size of the next requests. A tenant may have a lower one, see PartsFor.
+// Limit returns the largest size of the next requests. A tenant may have a lower one, see PartsFor. A request gets a
+// fixed fraction of the bytes in flight, and a smaller one on a distant link that has recently lost packets, which
+// needs more connections.
 func (p *Pace) Limit() payload.Size {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -145,6 +149,9 @@ type departure struct {
 	wasAlone  bool // no more was in flight than is always allowed
 }
 
+// depart takes the snapshot for a request that is being admitted. inFlight includes that request. wasAlone is set if
+// the load is already at its minimum, so that a slow response cannot be due to queueing, and may be taken as the new
+// round-trip time.
 func (p *Pace) depart(tenant string, s payload.Size, inFlight load) departure {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -208,6 +215,7 @@ func (p *Pace) recordRoundTrip(took time.Duration) {
 	p.base = min(p.base, max(took, time.Microsecond))
 }
 
+// average updates an exponential moving average over about speedMemory values. The first value initializes it.
 func average(of *float64, next float64) {
 	if *of == 0 {
 		*of = next
@@ -238,7 +246,8 @@ func (p *Pace) RecordTooLarge(s payload.Size) {
 }
 
 // RecordSmallerHelped records that a request of size s kept failing from since on, and that its parts were then
-// accepted. That also happens when an outage ends, so the size limit is lowered only the second time.
+// accepted. That also happens when an outage ends, so the size limit is lowered only the second time. The first time
+// only marks the size as suspect.
 func (p *Pace) RecordSmallerHelped(s payload.Size, since time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -92,7 +92,9 @@ func (q *Queue) Enter(ctx context.Context, r *payload.Request) (*Ticket, error) 
 // Leave makes room for the next request.
 func (q *Queue) Leave(t *Ticket) { q.gate.change(func() { q.gate.release(t) }) }
 
-// choose returns the request that the lane wants to send next, or nil.
+// choose returns the request that the lane wants to send next, or nil. Normally that is the oldest request whose tenant
+// is not paused. While the lane is failing, or all its requests in flight hang, it chooses among the groups that have
+// no request in flight; see goesBefore.
 func (q *Queue) choose(l *admissionPass) (best *Ticket) {
 	if l.isPending(q.all.until) {
 		return nil
@@ -162,8 +164,8 @@ func (q *Queue) pauseOf(tenant string) *pause {
 	return q.tenants[tenant]
 }
 
-// BackOff begins a pause after a failure, for one tenant or for the whole lane. It returns the number of failures in
-// a row.
+// BackOff begins a pause after a failure, for one tenant or for the whole lane. It returns the number of failures in a
+// row. A failure during a pause neither counts nor extends it, so concurrent requests that fail together count once.
 func (q *Queue) BackOff(tenant string, isAboutTenant bool) (inRow int) {
 	q.gate.mu.Lock()
 	defer q.gate.mu.Unlock()
@@ -178,7 +180,8 @@ func (q *Queue) BackOff(tenant string, isAboutTenant bool) (inRow int) {
 	return p.failures
 }
 
-// RecordAccepted ends a series of failures.
+// RecordAccepted ends a series of failures. A pause that is still running is kept, because the destination may have
+// asked for it with Retry-After.
 func (q *Queue) RecordAccepted(tenant string) {
 	q.gate.mu.Lock()
 	defer q.gate.mu.Unlock()
@@ -223,7 +226,8 @@ func (q *Queue) PauseOf(tenant string) time.Duration {
 }
 
 // HasGroupInDoubt reports whether any waiting or in-flight request belongs to a group that has had no request accepted
-// since the destination's last failure.
+// since the destination's last failure. That group may still be failing, so newest_first does not jump over the backlog
+// yet.
 func (q *Queue) HasGroupInDoubt() bool {
 	q.gate.mu.Lock()
 	defer q.gate.mu.Unlock()
