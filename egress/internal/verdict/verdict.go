@@ -4,6 +4,27 @@
 // A failure, such as a timeout or a 503, says nothing about the samples, and never drops any. A refusal, such as a 400,
 // is about the samples. It may start a search, which divides the request and sends single samples to find out which are
 // refused. Answer.Partial means that the storage keeps the good samples of a refused request.
+//
+// # Terms
+//
+//   - batch: one write request of a source, stored as an entry of the Raft log.
+//   - group: the Prometheus servers (sources) of one tenant that scrape the same targets, such as an HA pair.
+//   - lane: one cursor of a destination with its own delivery. The common lane sends the live samples. An isolated lane
+//     serves one failing or large tenant, or one failing group. Other lanes send a replay, an overtaken part or the
+//     late batches.
+//   - piece: a body with samples of one group, such as a batch; a request consists of one or more pieces.
+//   - regrouped: consecutive batches rearranged by series, so that a request has many samples of each series.
+//   - probe: a request with a single sample that is sent only to learn how the destination responds.
+//   - repeat: a sample that is sent again although the storage may already have it.
+//   - proof: evidence that the destination accepts other samples, without which a refusal may just be an outage.
+//   - boundary: the time up to which the samples of a piece are refused; witnesses are the series that confirm it.
+//   - sibling: another group of the same tenant.
+//   - extras: exemplars and metadata.
+//   - unconfirmed: the drop reason for samples that the storage may well have stored.
+//   - dead letter: refused samples that are kept in the log, so that an operator can inspect or retry them.
+//   - replay: an operator's request to send batches again that the cursor has already passed.
+//   - hold: a range of the log that is kept for a replay, because the destination refused its samples as too old.
+//   - late batch: a batch that entered the log after newer samples of its group, for example to close a gap.
 package verdict
 
 import (
@@ -145,7 +166,10 @@ type Verdict struct {
 	Spends    bool // it counts against the budget of the search
 }
 
-// Decide returns what to do after response a, given the request's history and the facts.
+// Decide returns what to do after response a, given the request's history and the facts. A 2xx without counts delivers
+// all samples, and one with counts (Confirmed) delivers as many as it says. If the storage is still missing samples
+// that it refuses for their age (IsOwed), they are dropped as too old, so that the log holds them. Late batches never
+// become dead letters.
 func Decide(s State, f Facts, a client.Answer) Verdict {
 	switch {
 	case IsFailure(a):
@@ -220,6 +244,10 @@ func afterFailure(s State, f Facts, a client.Answer) Verdict {
 	return Verdict{Action: Retry}
 }
 
+// mustShrink reports whether a failed request should be halved, because its size may be the cause. Size limits also
+// show up as a 429, a timeout, a 5xx or a broken connection. A large request is halved immediately after a timeout or a
+// slow 5xx, and after a 429 once waiting has not helped. Other failures must first recur more than FailuresUntilChange
+// times.
 func mustShrink(s State, f Facts, a client.Answer) bool {
 	switch samples := f.Request.Samples; {
 	case a.Outcome == client.Limited:
@@ -294,7 +322,8 @@ func afterRefusal(s State, f Facts, a client.Answer) Verdict {
 	return searchSeries(s, f, a)
 }
 
-// mayHaveBoundary reports whether a single piece is probably refused for all its samples up to some time.
+// mayHaveBoundary reports whether a single piece is probably refused for all its samples up to some time. If so, a few
+// probes can find that time, where dividing the piece by time and series would take far more requests.
 func mayHaveBoundary(s State, f Facts, a client.Answer) bool {
 	r := f.Request
 	if a.Outcome != client.Refused || r.Samples <= SinglesMany || s.Phase == Narrowed {
@@ -364,6 +393,7 @@ func searchSeries(s State, f Facts, a client.Answer) Verdict {
 	return giveUp(s, a, r.Series == 1 || s.Class == classOf(a))
 }
 
+// classOf returns the class under which the series of a refused request are remembered.
 func classOf(a client.Answer) Class {
 	if a.Reason.AboutTime() {
 		return Late
@@ -371,7 +401,8 @@ func classOf(a client.Answer) Class {
 	return Bad
 }
 
-// isKnown reports whether the series were refused in this way before.
+// isKnown reports whether the series were refused in this way before. If so, they need no new search until one is due.
+// Suspect series count too if the storage keeps the good samples, because a search would then save none.
 func isKnown(s State, a client.Answer) bool {
 	return s.Class == classOf(a) || s.Class == Suspect && a.Partial
 }
