@@ -73,7 +73,9 @@ type aheadSearch struct {
 	other  *payload.Request // the first sample of a random one of these
 }
 
-// visit examines the next waiting batch, and reports whether the search should continue.
+// visit examines the next waiting batch, and reports whether the search should continue. In each batch of the refused
+// group, it offers the samples of the followed series as probes, and picks another series to follow if that one seems
+// to have ended. With InTurn it stays near the refused piece.
 func (s *aheadSearch) visit(b *backlog.Batch) bool {
 	if b.Index > s.refused.Account.Index {
 		s.isPastPiece = true
@@ -131,6 +133,9 @@ func (s *aheadSearch) considerOther(c *payload.Contents, series payload.Series, 
 	}
 }
 
+// offerSamples goes through the samples that the followed series has in one batch, and passes those worth trying to
+// s.try. A sample is a candidate if it is newer than the refused one and the reach allows that, or if it shows that the
+// source's clock was set back. The last candidate that was skipped stays in s.untried, for Ahead to try at the end.
 func (s *aheadSearch) offerSamples(c *payload.Contents, series payload.Series) {
 	for _, at := range c.Times(series) {
 		if s.isDone {

@@ -87,6 +87,8 @@ type Refusal struct {
 // Reliable returns the part of a window that is relied on: nine tenths.
 func Reliable(window time.Duration) time.Duration { return window - window/10 }
 
+// keyOf returns the key of a tenant's database. All tenants have the same key if the destination does not separate
+// them.
 func (c *Claim) keyOf(tenant string) string {
 	if c.IsOneDatabase {
 		return ""
@@ -129,6 +131,9 @@ func (c *Claim) RecordDelivered(r *payload.Request) {
 	}
 }
 
+// findReferences updates one scope from a delivered request. It advances the newest delivered time, and looks for a new
+// reference where the existing ones do not cover a piece's time. A candidate (d.next) is kept once a newer sample of
+// its series is delivered. Pieces with samples in the future are ignored. The caller holds the lock.
 func (c *Claim) findReferences(of scope, r *payload.Request) {
 	d := c.databases[of]
 	if d == nil { // the first check goes as soon as there is a reference

@@ -87,7 +87,8 @@ func (c *Claim) scopesOf(e backlog.Extent) map[scope]bool {
 	return scopes
 }
 
-// Confirmed returns the window that window tests have confirmed for all samples of a part of the log.
+// Confirmed returns the window that window tests have confirmed for all samples of a part of the log. That is the
+// shortest window of their scopes, or zero if one of them has not been tested.
 func (c *Claim) Confirmed(e backlog.Extent) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -125,9 +126,13 @@ func (c *Claim) LeadFor(first *backlog.Batch, mayBeOvertaken bool) time.Duration
 	return wanted
 }
 
+// stepSizeFor returns how much each step of a window test must gain, so that a backlog of this time span is covered in
+// about stepsMax steps.
 func stepSizeFor(span time.Duration) time.Duration { return max(span/stepsMax, stepSizeMin) }
 
-// NewWindowTest returns a window test, or the reason why there is none yet. It sends nothing.
+// NewWindowTest returns a window test, or the reason why there is none yet. It sends nothing. A test needs a reference
+// for each scope that is older than the backlog by at least one step, and whose series continues in the backlog. If the
+// references are too recent, it searches the log for older ones.
 func (c *Claim) NewWindowTest(ctx context.Context, need Need, finder *Finder) (_ *WindowTest, whyNot string) {
 	t := &WindowTest{claim: c, need: need, finder: finder}
 	whyNot, lacking := t.chooseSeries()
@@ -199,7 +204,8 @@ func (c *Claim) forget(ref reference) {
 	}
 }
 
-// Repeats returns the repeats that can show more than was confirmed.
+// Repeats returns the repeats that can show more than was confirmed. An accepted repeat confirms the time from its
+// sample to the newest sample of its series in the storage.
 func (t *WindowTest) Repeats() (list []Check) {
 	for _, r := range t.series {
 		age := between(r.at, r.newest)
@@ -240,7 +246,9 @@ func (t *WindowTest) confirmed() time.Duration {
 // HasPassed reports whether the oldest waiting sample is within the confirmed window of the present.
 func (t *WindowTest) HasPassed() bool { return t.confirmed() >= t.need.span() }
 
-// Steps returns the next steps. There are none once the wanted window is confirmed, or the log has no later samples.
+// Steps returns the next steps. There are none once the wanted window is confirmed, or the log has no later samples. A
+// step is at most the confirmed window ahead of the oldest waiting sample, so it cannot make that sample too old. A
+// reference whose series seems to have ended is given up.
 func (t *WindowTest) Steps(ctx context.Context) (list []Check) {
 	confirmed := t.confirmed()
 	t.rounds++
@@ -262,6 +270,9 @@ func (t *WindowTest) Steps(ctx context.Context) (list []Check) {
 	return list
 }
 
+// takeStep returns the check that sends the pending step of a series. It records in the claim how far samples were sent
+// ahead, and with which confirmed window, so that LeadFor keeps later requests within that window. An accepted step
+// becomes the series' newest sample; after a refused one, the reference is given up.
 func (t *WindowTest) takeStep(r *testSeries, confirmed time.Duration) Check {
 	step, at := r.step, r.stepAt
 	r.step = nil

@@ -95,6 +95,8 @@ func (t *WindowTest) findOlderReferences(ctx context.Context, series []*testSeri
 	t.claim.keepFoundInLog(series, s.left())
 }
 
+// keepFoundInLog keeps the older samples that a search of the log has found as references. It marks the database of
+// every series as searched, so that the log is not read for it again.
 func (c *Claim) keepFoundInLog(series, notFound []*testSeries) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -130,7 +132,7 @@ func (t *WindowTest) findFirstSteps(ctx context.Context, series []*testSeries) (
 }
 
 // findSteps sets the step of each series to its newest sample at or before upTo, if that is newer than what the storage
-// has.
+// has. It searches backwards from upTo in growing ranges of time, so that usually only a few batches are decoded.
 func (t *WindowTest) findSteps(ctx context.Context, series []*testSeries, upTo int64) error {
 	to := upTo
 	for back := lookBackFirst; back < 4*successorWithin; back *= 4 {

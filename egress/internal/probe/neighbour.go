@@ -21,6 +21,8 @@ type NeighbourQuery struct {
 	NearTo int64 // a sample for the same database must be near to this time
 }
 
+// allows reports whether a probe may be taken from a group. Groups of other tenants always qualify. The other groups of
+// the same tenant qualify unless OfOtherTenant is set, and q.Group itself only with OfAnyGroup.
 func (q NeighbourQuery) allows(id fsm.GroupID) bool {
 	if q.OfAnyGroup || id.Tenant != q.Group.Tenant {
 		return true
@@ -115,6 +117,8 @@ type neighbourChoice struct {
 	probe     *payload.Request
 }
 
+// consider enters a batch into the random choice of a neighbour, if it is its group's first usable batch and is near or
+// far as the query asks. If the batch is drawn, the oldest sample of one of its series becomes the probe.
 func (n *neighbourChoice) consider(b *backlog.Batch, isFar bool) {
 	if n.seen[b.Group] {
 		return

@@ -83,6 +83,8 @@ func (ref *reference) chooseFrom(p payload.Piece, protocol wire.Protocol) {
 	ref.setNewest(s.Newest)
 }
 
+// findSuccessor looks for the reference's series in a delivered piece, and records the time of its newest sample there.
+// A newer sample makes the reference usable. The piece is not decoded if its hashes rule the series out.
 func (ref *reference) findSuccessor(p payload.Piece, protocol wire.Protocol) {
 	if p.Hashes != nil && !slices.Contains(p.Hashes, ref.hash) {
 		return

@@ -75,6 +75,8 @@ type churn struct {
 	until         time.Duration // relative to Refused.begin: when the run ends, unless another batch follows
 }
 
+// addSearch records that the search in the batch at a log index has taken steps so far. Parts of one batch report a
+// running total, so only their maximum counts. The count starts again if the last search was churnMemory ago.
 func (c *churn) addSearch(index uint64, steps int, now time.Duration) {
 	if now >= c.until {
 		*c = churn{}
@@ -86,6 +88,8 @@ func (c *churn) addSearch(index uint64, steps int, now time.Duration) {
 	c.until = now + churnMemory
 }
 
+// churns reports whether recent searches for the job's newly refused series have taken at least churnSteps steps over
+// more than one batch. The whole job is then sent in one request that is not searched. j may be nil.
 func (j *job) churns(now time.Duration) bool {
 	if j == nil || now >= j.churn.until {
 		return false
@@ -105,7 +109,8 @@ func NewRefused(now func() time.Time) *Refused {
 	return &Refused{now: now, begin: now(), series: map[seriesKey]entry{}, jobs: map[jobKey]*job{}}
 }
 
-// count adds an entry to the numbers of its tenant and job, or with -1 takes it out.
+// count adds an entry to the numbers of its tenant and job, or with -1 takes it out. bad counts the series that become
+// dead letters, and costly those that make the storage discard a whole request.
 func (e entry) count(tenant *job, n int) {
 	for _, j := range [...]*job{tenant, e.job} {
 		j.series += n
@@ -184,7 +189,8 @@ func (r *Refused) rememberSeries(key seriesKey, e entry) {
 }
 
 // Of returns a version that changes with each newly refused series, or zero if the tenant has no refused series.
-// isCrowded reports whether at least crowdedFrom of them make the destination discard whole requests.
+// isCrowded reports whether at least crowdedFrom of them make the destination discard whole requests. A request that
+// was already divided by refused series at this version need not be divided again.
 func (r *Refused) Of(tenant string) (version int, isCrowded bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -195,7 +201,7 @@ func (r *Refused) Of(tenant string) (version int, isCrowded bool) {
 }
 
 // Partition divides a request into one part for each verdict.Class. isDue reports for each class whether a new search
-// is due.
+// is due. Series that were refused before thus go in separate requests, and the others can get a clear 2xx.
 func (r *Refused) Partition(request *payload.Request) (parts []*payload.Request, isDue [verdict.Classes]bool) {
 	fixed := map[uint64]verdict.Class{} // a series keeps its class for all pieces, whatever is found meanwhile
 	_, isCrowded := r.Of(request.Tenant)
@@ -241,6 +247,8 @@ func (r *Refused) HasChurn() bool {
 	return r.now().Sub(r.begin) < r.churnUntil
 }
 
+// isCrowded reports whether so many of the job's series make the storage discard whole requests that its new series are
+// sent separately too. j may be nil.
 func (j *job) isCrowded() bool { return j != nil && j.costly >= crowdedFrom }
 
 // Forget forgets the series of a piece that the destination has accepted.

@@ -68,6 +68,8 @@ func (r *Repeats) lockTenant(tenant string) *tenantRepeats {
 	return t
 }
 
+// mayLearn reports whether sending a repeat could show anything for a tenant. It cannot if the configuration sets the
+// span, if the destination accepts every sample anyway, or while a recent refusal is still valid.
 func (r *Repeats) mayLearn(t *tenantRepeats) bool {
 	return !r.IsConfigured && !r.isVictoriaMetrics && !t.isRefused
 }
@@ -131,7 +133,8 @@ func (r *Repeats) isKnownSafe(t *tenantRepeats, span time.Duration) bool {
 }
 
 // needsScout reports whether one series should be sent ahead of its request, so that one of its samples can be
-// repeated.
+// repeated. t.accepted is the highest age at which a repeat was accepted so far. If the request is already known to be
+// safe, a scout only prepares for the next one, and is sent less eagerly.
 func (r *Repeats) needsScout(t *tenantRepeats, span time.Duration, newest int64, isKnownSafe bool) bool {
 	if !r.mayLearn(t) {
 		return false
@@ -230,6 +233,8 @@ func (r *Repeats) RecordRepeat(tenant string, age time.Duration, a client.Answer
 	}
 }
 
+// refuseFor treats repeats as refused for ttl, after which they may be tested again. Until then, the planner puts only
+// one sample of each series into a request, unless the configuration sets the span.
 func (t *tenantRepeats) refuseFor(ttl time.Duration) {
 	t.accepted = 0
 	t.isRefused = true
