@@ -62,7 +62,8 @@ func NewCommitter(r Raft, lane backlog.Lane, at uint64, lanes *Lanes) *Committer
 	}
 }
 
-// Add queues the next steps. It blocks while they would exceed UncommittedMax.
+// Add queues the next steps. It blocks while they would exceed UncommittedMax. That bounds what a new leader may have
+// to send again.
 func (c *Committer) Add(ctx context.Context, steps ...*Step) error {
 	weight := int64(0)
 	for _, st := range steps {
@@ -83,7 +84,8 @@ func (c *Committer) Add(ctx context.Context, steps ...*Step) error {
 // Close signals that no more steps will be added.
 func (c *Committer) Close() { close(c.planned) }
 
-// Run returns when all steps up to Close are committed, or at the first step with a task that failed.
+// Run waits for the tasks of the added steps in log order, and commits a cursor command for the finished steps whenever
+// one is due. It returns when all steps up to Close are committed, or at the first step with a task that failed.
 func (c *Committer) Run(ctx context.Context) error {
 	record := time.NewTicker(recordEvery)
 	defer record.Stop()
@@ -163,7 +165,8 @@ func (c *Committer) commitLast(ctx context.Context) error {
 }
 
 // recordWindows commits which series of the waiting windows are delivered, so that the next leader resends only the
-// requests in flight. A failure is only logged, because it just makes the next leader resend more.
+// requests in flight. A failure is only logged, because it just makes the next leader resend more. Nothing is recorded
+// below feature level 2, which introduced the command, or while the log is short of space.
 func (c *Committer) recordWindows(ctx context.Context) {
 	if c.raft.State.FeatureLevel() < fsm.Level2 || c.raft.HasLittleRoom() {
 		return
@@ -260,6 +263,8 @@ func (c *Committer) addAccounts(st *Step) error {
 	return nil
 }
 
+// reportLargeLoss adds an account to its group's loss rate. If more than toleratedLossPercent of the last minute's
+// samples were dropped as out of order, it records that for the status.
 func (c *Committer) reportLargeLoss(a *payload.Account) {
 	if c.lane.IsBehindLive() { // its refused samples are repeats, or are held in the log
 		return
@@ -270,7 +275,9 @@ func (c *Committer) reportLargeLoss(a *payload.Account) {
 }
 
 // commitOrAwaitEvidence commits, unless it is still unclear whether samples that were refused as out of order are
-// harmless repeats or must be held for a replay. In that case it schedules another try.
+// harmless repeats or must be held for a replay. In that case it schedules another try. The evidence for repeats is
+// that the refused series are accepted again. It waits less for that while the lane is idle, and not at all if waiting
+// would stop delivery.
 func (c *Committer) commitOrAwaitEvidence(ctx context.Context) error {
 	patience := busyWait
 	if c.weight >= UncommittedMax/2 { // delivery stands still until the next command

@@ -79,7 +79,8 @@ type move struct {
 	periods  droppedPeriods
 }
 
-// count reads the entries in (after, d.To] once, and returns the cursor move for each lane.
+// count reads the entries in (after, d.To] once, and returns the cursor move for each lane. Each move has the totals
+// and sample times of the batches that its lane would still have had to deliver.
 func (d Drop) count(ctx context.Context, after uint64) (map[backlog.Lane]*move, error) {
 	moves := map[backlog.Lane]*move{}
 	for _, lane := range d.Lanes() {
@@ -131,6 +132,8 @@ func (r Raft) commitMoves(ctx context.Context, moves map[backlog.Lane]*move) err
 	return nil
 }
 
+// commitMove advances one lane's cursor for a drop, and counts the samples that it passes as dropped. It lists their
+// periods as gaps first, so that the loss is not forgotten if the leader dies in between.
 func (r Raft) commitMove(ctx context.Context, lane backlog.Lane, m *move) error {
 	if lane.Purpose == backlog.Overtaken || !lane.IsBehindLive() { // dropping a replay or late batches opens no new gap
 		if err := r.commitGaps(ctx, fsm.OpAdd, m.periods.gaps(lane.Destination, m.reason)); err != nil {

@@ -71,7 +71,9 @@ func (f *gapFinder) record(id fsm.GroupID, p fsm.Period, cause string) fsm.GapRe
 	return fsm.GapRecord{Group: &id, Destination: f.lane.Destination, Period: p, Cause: cause}
 }
 
-// observe processes the lane's next account.
+// observe updates the destination's gaps from the lane's next account. A replay closes the gaps that it delivers, a
+// refused late batch may open one, and any other lane looks for runs of lost batches. Gaps exist only from feature
+// level 5 on.
 func (f *gapFinder) observe(a *payload.Account) {
 	if a.Backlog.Samples == 0 || f.raft.State.FeatureLevel() < fsm.Level5 {
 		return
@@ -93,7 +95,8 @@ func (f *gapFinder) end(id fsm.GroupID) {
 	delete(f.losses, id)
 }
 
-// queueGap queues the part of a gap that is not listed yet for the next commit.
+// queueGap queues the part of a gap that is not listed yet for the next commit. It ignores a loss that is not a gap.
+// The out-of-order samples of a gap are added to f.outdated, so that the log holds them for a replay.
 func (f *gapFinder) queueGap(id fsm.GroupID, l *loss) {
 	if l.isGap && !l.isListed {
 		f.ended = append(f.ended, f.record(id, l.Period, l.cause))
@@ -105,7 +108,8 @@ func (f *gapFinder) queueGap(id fsm.GroupID, l *loss) {
 }
 
 // listRefusedLate records a gap for the destination if it has refused late batches that filled a gap of their group.
-// The group's gap is closed then, but the period is still missing from this destination.
+// The group's gap is closed then, but the period is still missing from this destination. GapRecord.Taken counts the
+// late samples that were accepted into the log for a gap.
 func (f *gapFinder) listRefusedLate(a *payload.Account) {
 	lost, cause := a.LostOfLate()
 	if cause == "" {
@@ -158,7 +162,8 @@ func (f *gapFinder) recordReplayed(a *payload.Account, isDelivered bool) {
 	}
 }
 
-// isUndecided reports whether samples that were out of order may be either repeats or an outdated backlog.
+// isUndecided reports whether samples that were refused as out of order, and that no cursor command has counted yet,
+// may be either harmless repeats or an outdated backlog. The cursor waits until that is decided.
 func (l *loss) isUndecided() bool { return !l.isGap && l.uncommitted > 0 }
 
 // declareOutdated treats undecided samples as an outdated backlog, and thus as a gap, if the last of them was refused
@@ -214,6 +219,8 @@ func (f *gapFinder) commit(ctx context.Context, tally *payload.Tally) error {
 	return f.raft.commitGaps(ctx, fsm.OpAdd, ended)
 }
 
+// hasOpenGap reports whether the destination has a gap that a replay could close. Without one, the replayed periods are
+// not worth a log entry.
 func (f *gapFinder) hasOpenGap() bool {
 	gaps, _ := f.raft.State.Gaps()
 	return slices.ContainsFunc(gaps, func(g fsm.GapRecord) bool { return g.Destination == f.lane.Destination && !g.IsClosed() })

@@ -69,7 +69,9 @@ func (l *Lanes) find(id fsm.GroupID) (backlog.Lane, *isolation) {
 	return lane, l.isolated[lane]
 }
 
-// Takes reports whether the account's group has an isolated lane, and if so sets a.LeftTo to that lane.
+// Takes reports whether the account's group has an isolated lane, and if so sets a.LeftTo to that lane. The common lane
+// must then not send the account's samples. It also records how far the planner has read, so that a lane is not
+// forgotten while planned batches are still left to it.
 func (l *Lanes) Takes(a *payload.Account) bool {
 	if l == nil {
 		return false
@@ -108,7 +110,7 @@ func (l *Lanes) leaveLaterAccounts(st *Step) {
 
 // Separate gives a group, or its whole tenant, an isolated lane. It returns false if the group already has one, or
 // cannot get one. If another group of the tenant has its own lane, only the group is isolated, regardless of
-// wholeTenant.
+// wholeTenant. Lanes for groups need feature level 2, and below level 4 there may be only fsm.TenantsMax lanes.
 func (l *Lanes) Separate(id fsm.GroupID, wholeTenant bool) bool {
 	level := l.Log.State.FeatureLevel()
 	l.mu.Lock()
@@ -163,7 +165,8 @@ func (l *Lanes) Refresh(ctx context.Context) {
 }
 
 // compareWithState adds the lanes that have a cursor in the state, and removes those that have caught up. It reports
-// whether a lane that is delivering has nearly caught up.
+// whether a lane that is delivering has nearly caught up. A lane has caught up once it has no cursor, and the common
+// cursor has passed all batches that were planned for it (upTo).
 func (l *Lanes) compareWithState() (isOneNear bool) {
 	d, _ := l.Log.State.Destination(l.Destination)
 	l.mu.Lock()
@@ -226,8 +229,9 @@ type Advance struct {
 	Begin, Newest int64
 }
 
-// AwaitLaggingLanes waits while a stretch would make the backlog of an isolated lane too old, but not for a lane that has
-// had nothing accepted for Patience.
+// AwaitLaggingLanes waits while a stretch would make the backlog of an isolated lane too old, but not for a lane that
+// has had nothing accepted for Patience. The risk exists where both lanes write to the same database, which refuses
+// samples that are much older than its newest one.
 func (l *Lanes) AwaitLaggingLanes(ctx context.Context, next Advance) error {
 	if l == nil {
 		return nil

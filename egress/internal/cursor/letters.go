@@ -112,7 +112,7 @@ func (c *Committer) letterID(index uint64, body []byte) string {
 }
 
 // DiscardUncounted removes the dead letters that an earlier session stored, but whose batches no cursor has passed.
-// Those batches are sent again or dropped, and their samples are counted then.
+// Those batches are sent again or dropped, and their samples are counted then. at is the lane's cursor.
 func (r Raft) DiscardUncounted(ctx context.Context, lane backlog.Lane, at uint64) error {
 	_, end, _ := lane.Position(r.State)
 	isUncounted := func(l *fsm.StoredLetter) bool {

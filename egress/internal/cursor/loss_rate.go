@@ -28,7 +28,9 @@ type lossRate struct {
 
 type lossSlot struct{ number, samples, lost uint64 }
 
-// observe adds the lane's next account, and reports whether its group now loses more than toleratedLossPercent.
+// observe adds the lane's next account, and reports whether its group now loses more than toleratedLossPercent. It
+// counts the samples of the last minute that were dropped as out of order, except for possible repeats, which the
+// storage already has.
 func (rates lossRates) observe(a *payload.Account) (loss flow.GroupLoss, isLarge bool) {
 	if len(rates) > fsm.GroupsMax {
 		clear(rates)

@@ -10,7 +10,9 @@ import (
 
 // This file finds runs of lost batches. gaps.go turns them into the gaps of a destination.
 
-// followInOrder begins, extends or ends the loss of a group, for a lane that delivers the group's samples in their order.
+// followInOrder begins, extends or ends the loss of a group, for a lane that delivers the group's samples in their
+// order. lost and cause are the results of Account.Lost. A loss that is long enough becomes a gap, unless its samples
+// were refused as out of order and may be harmless repeats.
 func (f *gapFinder) followInOrder(a *payload.Account, lost fsm.Period, cause string) {
 	isLost := f.isLoss(a, lost, cause)
 	if isLost {
@@ -36,7 +38,8 @@ func (f *gapFinder) followInOrder(a *payload.Account, lost fsm.Period, cause str
 	f.recordDelivery(a)
 }
 
-// isLoss reports whether the samples that an account has lost may leave a period missing from the destination.
+// isLoss reports whether the samples that an account has lost may leave a period missing from the destination. If so,
+// they begin or extend the group's loss. lost and cause are the results of Account.Lost.
 func (f *gapFinder) isLoss(a *payload.Account, lost fsm.Period, cause string) bool {
 	if cause == "" {
 		return false
@@ -63,7 +66,8 @@ func (f *gapFinder) isLoss(a *payload.Account, lost fsm.Period, cause string) bo
 	return f.losses[a.Group] != nil && (a.Tally.Delivered == 0 || a.MayBeRepeat)
 }
 
-// extendLoss adds a period to the loss of a group, or begins one.
+// extendLoss adds a period to the loss of a group, or begins one. The period is cut so that it starts no earlier than
+// the group's newest delivered sample. A different cause ends the current loss first, because a gap has a single cause.
 func (f *gapFinder) extendLoss(a *payload.Account, p fsm.Period, cause string) {
 	p.From = min(max(p.From, f.delivered[a.Group].newest), p.To)
 	if l := f.losses[a.Group]; l != nil && l.cause != cause {
@@ -100,12 +104,16 @@ func (f *gapFinder) endBeforeBypass(next *payload.Account) {
 	f.end(next.Group)
 }
 
+// isLongEnough reports whether a loss is long enough to be listed as a gap. The threshold grows with the group's usual
+// scrape interval.
 func (f *gapFinder) isLongEnough(id fsm.GroupID, l *loss) bool {
 	watch, _ := f.raft.State.GapWatch(id)
 	return l.To-l.From > fsm.GapThreshold(watch.Interval)
 }
 
-// isEndedBy reports whether an account shows that the destination gets the group's samples again.
+// isEndedBy reports whether an account shows that the destination gets the group's samples again. lost and cause are
+// the results of Account.Lost. After refusals as out of order, one delivered sample is not enough, so the refused and
+// the accepted series are compared.
 func (l *loss) isEndedBy(a *payload.Account, lost fsm.Period, cause string) bool {
 	if a.Tally.Delivered == 0 || a.Period.To < l.From {
 		return false
@@ -117,6 +125,8 @@ func (l *loss) isEndedBy(a *payload.Account, lost fsm.Period, cause string) bool
 	return cause == "" || lost.To < a.Period.To
 }
 
+// recordDelivery updates the newest delivered time of the account's group, and the number of samples delivered for
+// about its last scrape. isLoss compares later refusals with both.
 func (f *gapFinder) recordDelivery(a *payload.Account) {
 	if a.Tally.Delivered == 0 {
 		return

@@ -19,7 +19,8 @@ func newRefusedSeries() *refusedSeries {
 	return &refusedSeries{refused: map[uint64]bool{}, others: map[uint64]bool{}}
 }
 
-// add records the series of the group's next account.
+// add records the series of the group's next account. A series that is accepted after it was refused counts as resumed,
+// which suggests that the refused samples were only repeats.
 func (s *refusedSeries) add(a *payload.Account) {
 	refused, accepted := a.AnsweredSeries()
 	for _, series := range refused {
