@@ -32,7 +32,7 @@ type shortage struct {
 // Set sets how much resident memory each lane may use.
 func (b *Budget) Set(bytes int64) { b.ofLane.Store(bytes) }
 
-// windowMemory returns the size at which a window ends.
+// windowMemory returns the size at which a window ends. It is derived from the lane's share of resident memory.
 func (b *Budget) windowMemory() int {
 	return int(min(max(b.ofLane.Load()/residentFactor, windowMemoryMin), windowMemoryMax))
 }

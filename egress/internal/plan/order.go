@@ -145,9 +145,13 @@ func (p *plan) earlierTask(id fsm.GroupID) *task {
 	return nil
 }
 
+// owns reports whether t belongs to this stretch, whose tasks are numbered consecutively from p.first.
 func (p *plan) owns(t *task) bool { return t.number-p.first < uint32(len(p.tasks)) }
 
-// place puts a piece into the first task that comes after all tasks with which it shares series.
+// place puts a piece into the first task that comes after all tasks with which it shares series. shares says which
+// earlier tasks of its group those may be. Pieces at the same level, which is the length of the chain of tasks that
+// they wait for in this stretch, may share a task. The task is then recorded as the last one of the piece's series, or
+// as unread if these are not known.
 func (p *plan) place(protocol wire.Protocol, shares sharing, piece payload.Piece) *task {
 	id := piece.Account.Group
 	slot := planSlot{tenant: id.Tenant, protocol: protocol, isMetadata: shares == sharesNothing, isRegrouped: piece.IsRegrouped}
@@ -181,6 +185,9 @@ func (p *plan) place(protocol wire.Protocol, shares sharing, piece payload.Piece
 	return t
 }
 
+// tasksBefore returns the open tasks of a group that a piece must wait for, so that each series stays in order. With
+// sharesWithAll these are all of them. Otherwise they are the tasks whose series are not known (unread), and the last
+// task of each series in hashes. salt makes the hashes specific to the group.
 func (p *plan) tasksBefore(g *groupOrder, shares sharing, hashes []uint64, salt uint64) []*task {
 	if shares == sharesWithAll {
 		return g.all
@@ -215,6 +222,8 @@ func (p *plan) join(protocol wire.Protocol, span time.Duration, piece payload.Pi
 	g.joining, g.oldest, g.newest = t, c.MinTime, c.MaxTime
 }
 
+// addToSlot adds a piece to the task that is being filled for a slot, which identifies the pieces that may share a
+// request. If there is no such task, or it has no room, it starts a new one. It returns the task that has the piece.
 func (p *plan) addToSlot(slot planSlot, piece payload.Piece) *task {
 	t := p.filling[slot]
 	if t != nil && p.addTo(t, slot.protocol, piece) {
@@ -228,6 +237,8 @@ func (p *plan) addToSlot(slot planSlot, piece payload.Piece) *task {
 	return t
 }
 
+// addTo adds a piece to a task if it fits, and reports whether it did. It then records that the piece's account depends
+// on the task, so that the cursor waits for it, and adds the piece's weight to the plan.
 func (p *plan) addTo(t *task, protocol wire.Protocol, piece payload.Piece) bool {
 	isAdded := t.add(piece, protocol, p.limit)
 	if isAdded {

@@ -3,6 +3,33 @@
 // A stretch is the part of the log that is planned at once. A task is a planned request; it waits for the earlier tasks
 // that contain any of its series. A window is the part of a stretch that is regrouped by series, so that the labels of
 // a series are sent once for many samples. Batches that are not regrouped are called plain.
+//
+// # Terms
+//
+//   - batch: one write request of a source, stored as an entry of the Raft log.
+//   - group: the Prometheus servers (sources) of one tenant that scrape the same targets, such as an HA pair.
+//   - destination: a remote-write endpoint to which the log is delivered; the storage is the database behind it.
+//   - cursor: the log index up to which a lane has dealt with its batches; a cursor command is the log entry that moves
+//     it.
+//   - lane: one cursor of a destination with its own delivery. The common lane sends the live samples. An isolated lane
+//     serves one failing or large tenant, or one failing group. Other lanes send a replay, an overtaken part or the
+//     late batches.
+//   - session: one run of a lane's delivery, which starts at the committed cursor.
+//   - account: the record of what became of the samples of one batch, or of one group in a window.
+//   - piece: a body with samples of one account; a request consists of one or more pieces.
+//   - step: a part of the log that the cursor passes as a unit, once its tasks have finished.
+//   - open: a task is open until its request has finished.
+//   - weight: about the bytes of memory that planned batches take.
+//   - lead: how far, in sample time, later requests may get ahead of a stretch that has not finished.
+//   - repeat: a sample that is sent again although the storage may already have it. A request may have several samples
+//     of a series only if the destination accepts repeats, because its retry would be refused otherwise.
+//   - quick: a link is quick if it is faster than the node can regroup.
+//   - Share: the limits that the isolated lanes of a destination share once there are more than fsm.TenantsMax.
+//   - resumed window: one whose range and delivered series an earlier leader has recorded in the log.
+//   - overtaken part: a backlog that the common cursor has jumped over (newest_first), so that new samples go first.
+//   - late batch: a batch that entered the log after newer samples of its group, for example to close a gap.
+//   - feature level: the version of the log's format that the cluster has agreed on (fsm.Level2 and so on); a command
+//     may be written only from the level that introduced it.
 package plan
 
 import (
@@ -110,7 +137,9 @@ type repeatZone struct {
 	begin int64
 }
 
-// covers reports whether an earlier session may have delivered b. It must be called for every batch, in log order.
+// covers reports whether an earlier session may have delivered b. It must be called for every batch, in log order. A
+// session gets only a limited number of bytes and a limited sample time ahead of its committed cursor, so the zone ends
+// at those limits.
 func (z *repeatZone) covers(b *backlog.Batch) bool {
 	if z.begin == math.MinInt64 {
 		z.begin = b.BelievedTime()
@@ -151,7 +180,9 @@ func Run(ctx context.Context, d Deps, at uint64) error {
 	}
 }
 
-// mayPlanMore reports whether another stretch may be planned, given the bytes in unfinished tasks.
+// mayPlanMore reports whether another stretch may be planned, given the bytes in unfinished tasks. The planner stays a
+// few times the allowed bytes in flight ahead. If there are too many isolated lanes, one that is not being accepted
+// plans nothing until its tasks have ended, to save memory.
 func (p *planner) mayPlanMore(bytes int) bool {
 	if p.Share.isOversubscribed() && !p.Health.IsAccepting() {
 		return bytes == 0
@@ -232,7 +263,8 @@ func (p *planner) readStretch(ctx context.Context, next *stretch) error {
 	}
 }
 
-// fillStretch adds entries of the log to a stretch, until the stretch is full or the cursor may go no further.
+// fillStretch adds entries of the log to a stretch, until the stretch is full or the cursor may go no further. It
+// returns ErrCursorMoved if the lane has ended, or its cursor is already past the stretch.
 func (p *planner) fillStretch(ctx context.Context, next *stretch) error {
 	at, limit, exists := p.Lane.Position(p.Log.State)
 	if !exists || at > next.to {
@@ -328,6 +360,8 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 }
 
 // startStretch waits until a stretch can no longer make earlier samples too old, and then builds and starts its tasks.
+// Before that, if the destination has been behind for several full stretches, a tenant that dominates the stretch gets
+// its own lane, so that it does not delay the other tenants.
 func (p *planner) startStretch(ctx context.Context, next *stretch) error {
 	p.fullInRow++
 	if !next.isFull || next.due != nil {
@@ -365,7 +399,9 @@ func (p *planner) startStretch(ctx context.Context, next *stretch) error {
 	return nil
 }
 
-// awaitTurn waits for the earlier stretches and the other lanes that this stretch would get too far ahead of.
+// awaitTurn waits for the earlier stretches and the other lanes that this stretch would get too far ahead of. A storage
+// that has much newer samples refuses the older ones. An earlier stretch is awaited once the newest sample time has
+// passed its limit, until.
 func (p *planner) awaitTurn(ctx context.Context, next *stretch) error {
 	p.open = slices.DeleteFunc(p.open, func(o openStretch) bool { return !slices.ContainsFunc(o.tasks, (*task).IsOpen) })
 	for _, o := range p.open {
@@ -396,6 +432,8 @@ func (p *planner) awaitTurn(ctx context.Context, next *stretch) error {
 	})
 }
 
+// runTask waits for the tasks that t must follow, and then sends its request, unless one of them has failed. It
+// publishes the result by closing t.Done, and wakes the planner, which may now have room to plan more.
 func (p *planner) runTask(ctx context.Context, t *task) error {
 	t.Err, t.after = awaitTasks(ctx, t.after), nil
 	request, delivered := t.begin(), uint64(0)

@@ -98,7 +98,9 @@ func (s *stretch) hasTooManyEntries() bool {
 }
 
 // tryAddBatch adds a batch to a stretch, and returns false if the batch does not fit. A window resumed from an earlier
-// leader ignores the usual size limits, unless that leader had much more memory.
+// leader ignores the usual size limits, unless that leader had much more memory. The first batch always fits. A later
+// one does not if it mixes late and other batches, changes its group's protocol, or exceeds a limit on memory or sample
+// time.
 func (p *planner) tryAddBatch(next *stretch, b *backlog.Batch) bool {
 	part, at := next.groups[b.Group], b.BelievedTime()
 	switch {
@@ -213,7 +215,8 @@ func (p *planner) addPlainBatch(next *stretch, b *backlog.Batch, a *payload.Acco
 }
 
 // steps divides a planned stretch into the steps of the cursor. The cursor may stop after any batch, but not within a
-// window.
+// window. tasks has the tasks that carry each account's samples. Only a window without plain batches gets a record of
+// its progress, from which the next leader can resume it.
 func (s *stretch) steps(tasks map[*payload.Account][]*cursor.Task, featureLevel uint64) (list []*cursor.Step) {
 	if s.window != nil || len(s.accounts) == 0 {
 		whole := &cursor.Step{After: s.after, To: s.to, Accounts: s.accounts}

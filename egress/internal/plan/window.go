@@ -33,8 +33,12 @@ type window struct {
 	progress        cursor.Progress
 }
 
+// isResumed reports whether the window continues one that an earlier leader recorded. It is meaningful only until
+// placeWindow has filled in the record. w may be nil.
 func (w *window) isResumed() bool { return w != nil && w.progress.Record.To > 0 }
 
+// isFull reports whether the window should end: it has used its memory, or has enough samples per series that more
+// would save little. w may be nil.
 func (w *window) isFull(memoryMax int) bool {
 	return w != nil && (w.memory >= memoryMax || w.samples >= max(windowDepth*w.series, windowSamplesMin))
 }
@@ -47,7 +51,8 @@ func (w *window) mayRecord(featureLevel uint64) bool {
 
 // endAtRecordedWindow aligns a stretch with the windows that an earlier leader recorded, and returns the index at which
 // the stretch must end. If a recorded window starts where the stretch does, the stretch resumes it. Otherwise the
-// stretch ends where the next recorded window starts. Without such a window the result is math.MaxUint64.
+// stretch ends where the next recorded window starts. Without such a window the result is math.MaxUint64. Records are
+// ignored if the configuration forbids several samples of a series in one request, which rules out regrouping.
 func (p *planner) endAtRecordedWindow(next *stretch) uint64 {
 	if p.Repeats.IsConfigured && p.Repeats.ConfiguredSpan == 0 {
 		return math.MaxUint64
@@ -92,7 +97,8 @@ func (p *planner) regroupBatch(next *stretch, b *backlog.Batch, a *payload.Accou
 }
 
 // placeWindow builds the requests of a window. It omits the series that an earlier leader has delivered, provided that
-// leader's window had the same samples.
+// leader's window had the same samples. A checksum in the record shows that. Each range of series is linked to its task
+// in w.progress, so that this leader can record its own progress.
 func (p *planner) placeWindow(ctx context.Context, next *stretch, plan *plan) error {
 	w := next.window
 	if w.memory >= p.Budget.windowMemory() && w.samples < 2*w.series { // with so many series, regrouping costs CPU and saves nothing
