@@ -99,7 +99,9 @@ func (s *Sender) patienceFor(p *part) time.Duration {
 	return max(patienceMin, 2*slowest)
 }
 
-// recordVerdict learns from a response that accepts or refuses samples.
+// recordVerdict learns from a response that accepts or refuses samples. A refusal for timestamps counts as an
+// acceptance here, because it shows that the destination works. So does a refusal of series that were refused before,
+// but that is no proof for other requests. Any other refusal leaves the lane's health unchanged.
 func (s *Sender) recordVerdict(p *part, a client.Answer, began flow.Moment) {
 	switch {
 	case a.Outcome == client.Delivered, a.Reason.AboutTime():
@@ -116,7 +118,9 @@ func (s *Sender) recordVerdict(p *part, a client.Answer, began flow.Moment) {
 	}
 }
 
-// recordFailure begins a pause after a failed attempt. It returns the number of failures in a row.
+// recordFailure begins a pause after a failed attempt. It returns the number of failures in a row. It also updates the
+// part's history and the lane's health, and replaces connections that may be broken. After a broken connection, a
+// timeout or a 5xx the storage may have some of the samples, so the part is marked as uncertain.
 func (s *Sender) recordFailure(p *part, a client.Answer, began flow.Moment) (inRow int) {
 	r := p.request
 	p.state.Failures++

@@ -25,7 +25,8 @@ type boundary struct {
 }
 
 // find returns Alike and the time up to which samples are refused, if up to witnesses series confirm that time.
-// Otherwise it returns Mixed.
+// Otherwise it returns Mixed. A binary search over the series' oldest samples finds roughly where refusals end. The
+// later samples of one series then refine that time, and a second series confirms it.
 func (b boundary) find(ctx context.Context, witnesses int) (found verdict.Finding, upTo int64, err error) {
 	byOldest := slices.DeleteFunc(slices.Clone(b.piece.Series), func(s payload.Series) bool { return s.Samples == 0 })
 	slices.SortStableFunc(byOldest, func(x, y payload.Series) int { return cmp.Compare(x.Oldest, y.Oldest) })
@@ -108,6 +109,7 @@ func (b boundary) confirm(ctx context.Context, s payload.Series, upTo int64) (ve
 	return b.sender.compareProbes(ctx, []*payload.Request{b.piece.Single(s, slices.Max(within))}, b.whole)
 }
 
+// isRefused sends one sample as a probe, and reports whether it is refused in the same way as the whole piece.
 func (b boundary) isRefused(ctx context.Context, s payload.Series, at int64) (bool, error) {
 	found, err := b.sender.compareProbes(ctx, []*payload.Request{b.piece.Single(s, at)}, b.whole)
 	return found == verdict.Alike, err

@@ -44,7 +44,9 @@ func (s *Sender) FinishWindowTest(ctx context.Context, l *probe.WindowTest) bool
 	return l.HasPassed()
 }
 
-// WatchClaim sends the checks of the window that become due, until ctx is done.
+// WatchClaim sends the checks of the window that become due, until ctx is done. They find out whether the storage
+// really has the configured window. None is sent while the lane is not being accepted, or to VictoriaMetrics, which
+// accepts every sample.
 func (s *Sender) WatchClaim(ctx context.Context) error {
 	for flow.Sleep(ctx, time.Second) == nil {
 		if !s.Health.IsAccepting() || s.Repeats.IsVictoriaMetrics() {

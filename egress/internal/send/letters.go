@@ -45,7 +45,8 @@ func (s *Sender) RetryDeadLetters(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// sendDeadLetter sends a dead letter once. sample_age_limit does not apply to it.
+// sendDeadLetter sends a dead letter once. sample_age_limit does not apply to it. The piece gets the highest possible
+// timestamps, which exempts it from that limit.
 func (s *Sender) sendDeadLetter(ctx context.Context, l *fsm.DeadLetter) (a client.Answer, err error) {
 	p, protocol := payload.Piece{Account: &payload.Account{Group: l.Group, Index: l.Index}}, s.Filter.ProtocolFor(l.Protocol)
 	p.Body, p.Counts.Floats, p.Counts.MinTime, p.Counts.MaxTime = l.Body, uint32(l.Samples), math.MaxInt64, math.MaxInt64

@@ -100,7 +100,10 @@ func (s *Sender) compareProbes(ctx context.Context, probes []*payload.Request, w
 
 // compareWithOthers finds out whether a failure is specific to the part's tenant or group. It returns Mixed if the
 // destination has accepted another tenant or group since the part last failed, and otherwise Alike. If no other request
-// shows that, it probes with a sample of another group, and keeps checking while the part's tenant has to pause.
+// shows that, it probes with a sample of another group, and keeps checking while the part's tenant has to pause. With
+// Mixed it may also count the failure in p.state.Alone, which leads to a lane for the group. Only other tenants are
+// compared (onlyTenants) if the failure may be about the request's size, if the request has several groups, or if
+// groups cannot get lanes.
 func (s *Sender) compareWithOthers(ctx context.Context, p *part, a client.Answer, f verdict.Facts) (verdict.Finding, flow.Others, error) {
 	id, since, failures := p.request.Group(), cmp.Or(p.compared, p.firstFailed), p.state.Failures
 	q, hasOtherTenants := probe.NeighbourQuery{Group: id}, s.Finder.HasOtherTenants(id.Tenant)
@@ -190,7 +193,8 @@ func (s *Sender) tryUnlessHeldUp(ctx context.Context, other *payload.Request) (c
 	return a, err
 }
 
-// rankNeighbour says how likely a probe of a group is to show that the storage works.
+// rankNeighbour says how likely a probe of a group is to show that the storage works. A higher rank is preferred. Every
+// second search prefers groups that were accepted before.
 func (s *Sender) rankNeighbour(id fsm.GroupID) int {
 	if s.Evidence.HasFailed(id) { // its own request waits at the gate, and would show the same
 		return 0
@@ -283,11 +287,14 @@ func (s *Sender) awaitSamples(ctx context.Context, accepted uint64, longest time
 	}
 }
 
+// isFuture reports whether even the oldest sample of a request is more than fsm.FutureMax ahead of the node's clock.
 func (s *Sender) isFuture(r *payload.Request) bool {
 	return backlog.IsLater(r.Counts().MinTime, s.Raft.Now().UnixMilli(), fsm.FutureMax)
 }
 
-// candidates lists the series of a refused request whose oldest samples might be accepted alone.
+// candidates lists the series of a refused request whose oldest samples might be accepted alone. They are the first
+// probes in the search for proof: a few random series, or only the one with the oldest sample if the request was
+// refused for a timestamp in the future.
 func (s *Sender) candidates(in *payload.Inspection, a client.Answer) iter.Seq2[*payload.Contents, payload.Series] {
 	return func(yield func(*payload.Contents, payload.Series) bool) {
 		if a.IsFuture {
@@ -309,7 +316,9 @@ func (s *Sender) candidates(in *payload.Inspection, a client.Answer) iter.Seq2[*
 }
 
 // seekProof sends single samples until one is accepted: first from the part itself, then from another group, then later
-// samples of the part's group. isMore reports whether more samples are waiting after the part.
+// samples of the part's group. isMore reports whether more samples are waiting after the part. The result is recorded
+// in s.Evidence. Samples ahead of their turn can make older ones too old, so they are tried at the first chance, and
+// then in ever rarer rounds.
 func (s *Sender) seekProof(ctx context.Context, p *part, own iter.Seq2[*payload.Contents, payload.Series], since flow.Moment,
 ) (isMore bool, err error) {
 	var c *payload.Contents
@@ -360,7 +369,9 @@ func (s *Sender) tryLive(ctx context.Context) error {
 
 // lookAhead probes with samples from outside a refused piece, and reports whether more samples are waiting after the
 // piece. If a storage recovers just when it gets a sample ahead of its turn, it refuses the older samples afterwards.
-// To keep that risk small, each such probe is sent immediately after an old sample was refused again.
+// To keep that risk small, each such probe is sent immediately after an old sample was refused again. If a later sample
+// of the series of is accepted, or refused only for its timestamp, s.provenUpTo records that as proof for the group's
+// earlier batches.
 func (s *Sender) lookAhead(ctx context.Context, c *payload.Contents, of payload.Series, reach probe.Reach,
 	since flow.Moment,
 ) (bool, error) {

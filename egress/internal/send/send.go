@@ -4,6 +4,36 @@
 // A request that is refused or too large is divided into parts, and each part is sent in the same way. A probe is a
 // single sample that is sent only to learn something. A refusal is believed only with proof: the destination must have
 // accepted other samples, because it might be refusing everything.
+//
+// # Terms
+//
+//   - batch: one write request of a source, stored as an entry of the Raft log.
+//   - group: the Prometheus servers (sources) of one tenant that scrape the same targets, such as an HA pair.
+//   - destination: a remote-write endpoint to which the log is delivered; the storage is the database behind it.
+//   - cursor: the log index up to which a lane has dealt with its batches; a cursor command is the log entry that moves
+//     it.
+//   - lane: one cursor of a destination with its own delivery. The common lane sends the live samples. An isolated lane
+//     serves one failing or large tenant, or one failing group. Other lanes send a replay, an overtaken part or the
+//     late batches.
+//   - session: one run of a lane's delivery, which starts at the committed cursor.
+//   - piece: a body with samples of one group, such as a batch; a request consists of one or more pieces.
+//   - gate: the place where the requests of all lanes of a destination wait until they may be sent.
+//   - failure: an attempt that says nothing about its samples, such as a timeout, a 429 or a 503.
+//   - refusal: a response that rejects samples, such as a 400.
+//   - verdict: the next action that package verdict decides on. A response "is a verdict" if it accepts or refuses.
+//   - search: dividing a refused request, and sending single samples of it, to find the refused ones.
+//   - class: what is known about some series, such as that they were refused before; see verdict.Class.
+//   - crowded job: one with so many refused series that it cannot be searched in every request.
+//   - neighbour: a probe from another group, which shows whether a failure affects the whole storage.
+//   - sibling: another group of the same tenant.
+//   - repeat: a sample that is sent again although the storage may already have it.
+//   - scout: one series that is sent before the rest of its request, to test whether repeats are accepted.
+//   - claim: the storage's out-of-order window, as the configuration states it.
+//   - jump: the cursor skips a backlog so that new samples go first (newest_first); that backlog is an overtaken part.
+//   - window test: probes that confirm the claim before a jump: repeats, and steps, which send a later sample early.
+//   - behind live: a lane that sends older samples than the storage has: a replay, an overtaken part or late batches.
+//   - late batch: a batch that entered the log after newer samples of its group, for example to close a gap.
+//   - dead letter: refused samples that are kept in the log, so that an operator can inspect or retry them.
 package send
 
 import (
@@ -140,7 +170,8 @@ func (s *Sender) deliver(ctx context.Context, first *part) error {
 }
 
 // offerOnce sends a part once, unless it must be divided first. It returns the parts that still have to be sent, and
-// whether they must be sent one after another.
+// whether they must be sent one after another. It divides a part to separate series that were refused before, to meet
+// the size limits, to separate histograms from floats, or to make it safe to retry, in that order.
 func (s *Sender) offerOnce(ctx context.Context, p *part) (parts []*part, inOrder bool, err error) {
 	s.removeExcluded(p.request)
 	if len(p.request.Pieces) == 0 {
@@ -179,7 +210,9 @@ func (s *Sender) removeExcluded(r *payload.Request) {
 	s.Filter.DropAged(r)
 }
 
-// divideByClass takes the series that are known to be refused out of a request, into requests of their own.
+// divideByClass takes the series that are known to be refused out of a request, into requests of their own. It returns
+// one part for each verdict.Class, some of them empty. It returns nil if the part is a probe or already has a class, or
+// if no series of its tenant is newly refused since it was last divided.
 func (s *Sender) divideByClass(p *part) (parts []*part) {
 	version, _ := s.Refused.Of(p.request.Tenant)
 	if p.state.Class != verdict.Unknown || p.state.IsProbe || version == 0 || version == p.classified {
@@ -260,7 +293,9 @@ func (s *Sender) sendAndApplyVerdicts(ctx context.Context, p *part) (next payloa
 	return next, err
 }
 
-// addSearchFacts updates the facts that a search depends on, which concurrent requests may have changed.
+// addSearchFacts updates the facts that a search depends on, which concurrent requests may have changed. These are
+// whether the budget allows another step, and whether there is proof. It also adds the facts about the lane, which
+// decide whether refused samples are held in the log for a replay.
 func (s *Sender) addSearchFacts(p *part, a client.Answer, f *verdict.Facts) {
 	_, isCrowded := s.Refused.Of(p.request.Tenant)
 	f.IsCrowded = isCrowded && !a.Partial && p.state.Class != verdict.Unknown
@@ -280,6 +315,8 @@ func (s *Sender) addSearchFacts(p *part, a client.Answer, f *verdict.Facts) {
 	f.IsOwed = s.Finder.Lane.Purpose == backlog.Overtaken || f.IsLateBatch || s.Filter.HoldsAged
 }
 
+// chargeSearchBudget counts a search step against its planned request. Steps beyond splitsFree, and all steps for
+// crowded jobs, also take a token from the budget that all requests share.
 func (s *Sender) chargeSearchBudget(p *part, v verdict.Verdict, f verdict.Facts) {
 	if !v.Spends {
 		return
@@ -356,7 +393,8 @@ func (s *Sender) learnSize(p *part, a client.Answer) {
 }
 
 // settle carries out a Count or GiveUp verdict: it gives all samples of a part their outcome, and updates the refused
-// series.
+// series. Count forgets series that were refused before and are now accepted. GiveUp remembers the series as refused,
+// and drops their samples or makes dead letters of them.
 func (s *Sender) settle(p *part, v verdict.Verdict, a client.Answer) {
 	r := p.request
 	if v.Reason != "" && !p.state.IsProbe && v.Delivered < r.Counts().Samples() {

@@ -42,7 +42,9 @@ func (s *Sender) leaveOutExemplars(r *payload.Request) {
 	}
 }
 
-// separateHistograms divides a request into floats and histograms if the storage may refuse only the latter.
+// separateHistograms divides a request into floats and histograms if the storage may refuse only the latter. That is
+// assumed once it has refused a mixed request in a lane that is behind live: some out-of-order windows cover only
+// floats.
 func (s *Sender) separateHistograms(r *payload.Request) payload.Division {
 	if c := r.Counts(); !s.uncovered.histograms.Load() || c.Floats == 0 || c.Histograms == 0 {
 		return r.Whole()
