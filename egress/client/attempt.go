@@ -30,7 +30,8 @@ type attempt struct {
 	seen   *sentHeaders
 }
 
-// sendOnce sends a body and classifies the answer.
+// sendOnce sends a body once, following redirects, and classifies the answer. Options.MaySend may withhold the request
+// first. A watch ends the attempt if it times out or stalls, and credentials are masked in the answer's text.
 func (c *Client) sendOnce(ctx context.Context, r Request, body []byte, encoding string) Answer {
 	if err := ctx.Err(); err != nil {
 		return Answer{Outcome: Cancelled, Text: err.Error()}
@@ -53,7 +54,9 @@ func (c *Client) sendOnce(ctx context.Context, r Request, body []byte, encoding 
 	return a
 }
 
-// followRedirects sends the request, follows the redirects that are allowed, and returns the final answer.
+// followRedirects sends the request, follows the redirects that are allowed, and returns the final answer. It uses the
+// route with credentials (own) until a redirect leaves the destination's host, and from then on the route without them
+// (foreign).
 func (t *attempt) followRedirects() Answer {
 	c := t.client
 	way, target := &c.own, c.url
@@ -110,6 +113,8 @@ func (a *Answer) addNote(note string) {
 	a.Text = shortenText(fmt.Sprintf("%s (%s)", cmp.Or(a.Text, http.StatusText(a.Status)), note))
 }
 
+// newRequest builds the POST for one URL, with the headers for its tenant, encoding and protocol version. A zstd body
+// gets the version header of VictoriaMetrics instead of the one of Prometheus.
 func (t *attempt) newRequest(header http.Header, target *url.URL) *http.Request {
 	req := (&http.Request{Method: http.MethodPost, URL: target, Header: header}).Clone(t.ctx)
 	// The HTTP transport calls GetBody again if an old connection turns out to be closed before anything was written.
@@ -132,7 +137,9 @@ func (t *attempt) newRequest(header http.Header, target *url.URL) *http.Request 
 	return req
 }
 
-// classifyError classifies an exchange to which the destination gave no answer.
+// classifyError classifies an exchange to which the destination gave no answer. It matters whether the request had
+// begun to be sent (e.hasBegun): the destination may then have stored it, which the outcome TimedOut or Answer.Cut
+// tells the caller.
 func (t *attempt) classifyError(err error, e exchange, target *url.URL) Answer {
 	a := Answer{Outcome: Retry, Text: errorText(err)}
 	cause, timeout := context.Cause(t.ctx), t.client.options.Timeout

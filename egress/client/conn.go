@@ -67,6 +67,8 @@ func (c *conn) Write(p []byte) (int, error) {
 	return n, err
 }
 
+// Close closes the connection gracefully if no request on it awaits a response. Otherwise the linger time of zero that
+// dial has set stays in effect, and the kernel resets the connection and discards unsent data.
 func (c *conn) Close() error {
 	if c.unfinished.Load() == 0 {
 		c.setLinger(-1)

@@ -23,8 +23,8 @@ type segments struct {
 	smallUntil atomic.Int64 // Unix nanoseconds
 }
 
-// recordStall reports whether the MTU may be the cause of a connection's stall. If so, the next ones get small
-// segments.
+// recordStall reports whether the MTU may be the cause of a connection's stall: the small packets of the handshake got
+// through, but the request did not. If so, new connections use small TCP segments for smallSegmentsFor.
 func (s *segments) recordStall(e exchange) bool {
 	isAtFirstBytes := e.conn != nil && e.moved > 0 && e.moved < firstBytes
 	if s == nil || !isAtFirstBytes || e.awaitsResponse {
@@ -34,7 +34,8 @@ func (s *segments) recordStall(e exchange) bool {
 	return true
 }
 
-// prepare sets the options of a socket before it connects.
+// prepare sets the options of a socket before it connects. It limits the size of TCP segments if a recent stall
+// suggests that the link drops large packets; see recordStall.
 func (s *segments) prepare(_, _ string, c syscall.RawConn) error {
 	size := 0
 	if time.Now().UnixNano() < s.smallUntil.Load() {

@@ -50,7 +50,10 @@ type pool struct {
 // time, because a slow storage is just the one that gets more servers. The caller holds the lock.
 func (p *pool) isConnectingCheap() bool { return !p.isMetered && time.Since(p.near) < farAgeMax }
 
-// isOld reports whether a line should be replaced now. The caller holds the lock.
+// isOld reports whether a line, which is a transport with one connection, should be replaced now. Replacing connections
+// spreads requests over new servers behind a load balancer, so it is done often where connecting is cheap. Connections
+// opened before the last call of retire are old at any age, but none is old shortly after a replacement has failed.
+// With a bandwidth limit (isMetered), age alone is no reason. The caller holds the lock.
 func (p *pool) isOld(l *line) bool {
 	switch age := time.Since(l.conn.began); {
 	case time.Since(p.failed) < renewAgainAfter:
@@ -66,7 +69,8 @@ func (p *pool) isOld(l *line) bool {
 
 // takeFree returns a line with a working connection, or nil. For a near destination the lines take turns, which spreads
 // the requests over its servers. For a far one it takes the most recently used line, whose TCP congestion window is
-// still open.
+// still open. A line is a transport with one connection, and isOld reports whether that connection is due to be
+// replaced.
 func (p *pool) takeFree() (l *line, isOld bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -86,7 +90,8 @@ func (p *pool) takeFree() (l *line, isOld bool) {
 }
 
 // takeSuccessor returns a line for a request that found no free line, or only an old one. It prefers a young free line
-// to a new one, so the pool shrinks to the number of requests in flight.
+// to a new one, so the pool shrinks to the number of requests in flight. A line is a transport with one connection, and
+// it is old once that connection is due to be replaced.
 func (p *pool) takeSuccessor() (*line, error) {
 	if l := p.takeYoungOrSpare(); l != nil {
 		return l, nil
@@ -95,6 +100,9 @@ func (p *pool) takeSuccessor() (*line, error) {
 	return &line{transport: transport}, err
 }
 
+// takeYoungOrSpare removes a line (a transport with one connection) from the pool and returns it. It prefers an idle
+// one whose connection is not due to be replaced, and otherwise takes a spare one, which has to connect first. It
+// returns nil if there is neither.
 func (p *pool) takeYoungOrSpare() (l *line) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -108,7 +116,7 @@ func (p *pool) takeYoungOrSpare() (l *line) {
 	return l
 }
 
-// putFree takes back a line that works. It may be nil.
+// putFree takes back a line (a transport with one connection) that works, for the next request. l may be nil.
 func (p *pool) putFree(l *line) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -117,7 +125,8 @@ func (p *pool) putFree(l *line) {
 	}
 }
 
-// putSpare takes back a line that has failed, or is replaced. The library may still be connecting it.
+// putSpare takes back a line (a transport with one connection) that has failed, or is replaced. It is kept for when a
+// new connection is needed, because the library may still be connecting it.
 func (p *pool) putSpare(l *line) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -131,6 +140,8 @@ func (p *pool) patience() time.Duration {
 	return connectPatience + 2*p.connectTook
 }
 
+// recordConnected records how long a new connection took to open. A quick one shows that the destination is near, so
+// that connections can be replaced often.
 func (p *pool) recordConnected(took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -140,13 +151,16 @@ func (p *pool) recordConnected(took time.Duration) {
 	}
 }
 
+// recordFailedSuccessor records that a new connection failed while an older one still works. The working connections
+// are then kept for renewAgainAfter, whatever their age.
 func (p *pool) recordFailedSuccessor() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.failed = time.Now()
 }
 
-// retire marks all current connections as old.
+// retire marks all current connections as old, so that the next requests replace them. Each stays usable until a newer
+// connection has received a response.
 func (p *pool) retire() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

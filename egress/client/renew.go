@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// RoundTrip sends a request on a free line, or on a new one if that is too old or there is none.
+// RoundTrip sends a request on a free line, which is a transport with one connection. If there is none, or its
+// connection is due to be replaced, it uses another line, which may have to connect first.
 func (p *pool) RoundTrip(req *http.Request) (*http.Response, error) {
 	old, isOld := p.takeFree()
 	if old != nil && !isOld {
@@ -26,7 +27,7 @@ func (p *pool) RoundTrip(req *http.Request) (*http.Response, error) {
 
 // sendOnSuccessor sends a request on next, which may have to connect first, and after a response closes old, which may
 // be nil. If next does not connect in time, the request is sent on a working line instead. A failing nameserver or a
-// full listen queue thus does not stop delivery over existing connections.
+// full listen queue thus does not stop delivery over existing connections. A line is a transport with one connection.
 func (p *pool) sendOnSuccessor(next, old *line, req *http.Request) (*http.Response, error) {
 	connecting, stopConnecting := context.WithCancel(context.Background())
 	defer stopConnecting()
@@ -63,7 +64,8 @@ func (p *pool) sendOnSuccessor(next, old *line, req *http.Request) (*http.Respon
 }
 
 // awaitWorking waits until connecting is done, or has taken too long while a working line is available: old, or one
-// that has become free. In the second case it calls giveUp. It returns the working line, which may be nil.
+// that has become free. In the second case it calls giveUp. It returns the working line, which may be nil. A line is a
+// transport with one connection.
 func (p *pool) awaitWorking(connecting context.Context, old *line, giveUp func()) *line {
 	for working := old; ; {
 		select {
@@ -81,8 +83,9 @@ func (p *pool) awaitWorking(connecting context.Context, old *line, giveUp func()
 	}
 }
 
-// send sends a request on a line, and calls connected before it writes anything. The line is free again when the body of
-// the response is closed.
+// send sends a request on a line (a transport with one connection), and calls connected before it writes anything. The
+// line is free again when the body of the response is closed. It notes which connection the line has used, so that the
+// pool can tell its age.
 func (p *pool) send(l *line, req *http.Request, connected func()) (*http.Response, error) {
 	trace := &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
 		connected()

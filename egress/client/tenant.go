@@ -12,7 +12,9 @@ func (o *Options) tenantHeader() string {
 	return http.CanonicalHeaderKey(cmp.Or(o.TenantHeader, headerTenant))
 }
 
-// setTenant sets the tenant headers of a request. It does not overwrite a header that is set in the options.
+// setTenant sets the tenant headers of a request. It does not overwrite a header that is set in the options. If the
+// options set the tenant header itself (c.tenanted), it sets none. A tenant such as "1:2" may be spread over several
+// headers; see headersOfTenant.
 func (c *Client) setTenant(header http.Header, tenant string) {
 	if tenant == "" || c.tenanted {
 		return

@@ -17,6 +17,7 @@ type throttle struct {
 	next    http.RoundTripper
 }
 
+// RoundTrip sends a copy of the request whose body can be read only as fast as the bandwidth limit allows.
 func (t *throttle) RoundTrip(req *http.Request) (*http.Response, error) {
 	if req.ContentLength == 0 {
 		return t.next.RoundTrip(req)
@@ -30,7 +31,7 @@ func (t *throttle) RoundTrip(req *http.Request) (*http.Response, error) {
 	return t.next.RoundTrip(&limited)
 }
 
-// wait waits until n more bytes are within the limit.
+// wait waits until n more bytes are within the limit. The wait does not count towards the attempt's timeout.
 func (t *throttle) wait(ctx context.Context, n int) error {
 	reservation := t.limiter.ReserveN(time.Now(), n)
 	delay := reservation.Delay()
@@ -65,6 +66,7 @@ type throttledBody struct {
 // server gives it up.
 const piecesPerSecond = 20
 
+// Read reads a small piece of the body, and returns once the bandwidth limit allows that piece to be sent.
 func (b *throttledBody) Read(p []byte) (int, error) {
 	piece := max(b.throttle.limiter.Burst()/piecesPerSecond, 1)
 	n, err := b.ReadCloser.Read(p[:min(len(p), piece)])

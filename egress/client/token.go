@@ -26,6 +26,8 @@ type tokens struct {
 	renewed time.Time
 }
 
+// newTokens returns a transport that adds an OAuth 2.0 token to each request, and passes it on to next. The secret is
+// the client secret, or the private key for the JWT grant, given inline or as a file.
 func newTokens(o Options, next http.RoundTripper) *tokens {
 	c := o.HTTP.OAuth2
 	text, file := c.ClientSecret, c.ClientSecretFile
@@ -48,6 +50,8 @@ func (t *tokens) current() http.RoundTripper {
 	return t.next
 }
 
+// RoundTrip sends the request with the cached token. After a 401 it discards the token, which may have been revoked, so
+// that the caller's retry gets a new one.
 func (t *tokens) RoundTrip(req *http.Request) (*http.Response, error) {
 	next := t.current()
 	resp, err := next.RoundTrip(req)

@@ -75,6 +75,7 @@ func (w *watch) stop() (throttled time.Duration) {
 	return w.throttled - max(time.Until(w.throttleEnd), 0)
 }
 
+// recordDialed starts to watch a newly opened connection, so that a stall in its proxy or TLS handshake is noticed.
 func (w *watch) recordDialed(c *conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -89,6 +90,8 @@ func (w *watch) recordHandshake(_ tls.ConnectionState, err error) {
 	w.hasTLSError = err != nil
 }
 
+// recordConn records that the request is about to be written to a connection, and starts to watch its progress. Until
+// the response has arrived, the connection counts as unfinished, so closing it resets it.
 func (w *watch) recordConn(info httptrace.GotConnInfo) {
 	address, ok := info.Conn.LocalAddr().(connAddress)
 	if !ok { // the library for AWS fetches credentials with the context of the attempt
@@ -114,7 +117,8 @@ func (w *watch) recordThrottle(wait time.Duration) {
 }
 
 // endExchange returns the state of the current exchange, and clears it for the next one. If the exchange has failed,
-// its connection is reset.
+// its connection is reset. An exchange is one request with its response; each redirect starts another. The reset keeps
+// the kernel from delivering the rest of a failed request after its retry.
 func (w *watch) endExchange(hasFailed bool) exchange {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -151,7 +155,9 @@ func (w *watch) check() {
 	}
 }
 
-// findStall returns an error if the connection has made no progress for too long.
+// findStall returns an error if the connection has made no progress for too long. While the request is being sent, the
+// limit is stallMax, or the request's patience if that is shorter. Once the peer has acknowledged all of it, only the
+// patience applies, and zero means no limit. A wait for bandwidth counts as progress.
 func (w *watch) findStall(now time.Time) error {
 	if w.conn == nil { // the dialer has a timeout of its own
 		return nil
