@@ -25,6 +25,8 @@ func (e *Egress) AwaitChanges(ctx context.Context) error {
 	}
 }
 
+// takeAwaiting removes and returns the channels of the pending AwaitChanges calls. The caller closes them once it has
+// applied the changes.
 func (e *Egress) takeAwaiting() []chan struct{} {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -37,8 +37,9 @@ func (e *Egress) Skip(ctx context.Context, name string, to uint64) error {
 	return e.drop(ctx, DroppedSkipped, to, name)
 }
 
-// DropOldest drops the oldest batches of a destination's backlog until it is smaller by the given bytes of bodies, or empty. It counts
-// them as dropped{full}. It works on the leader only.
+// DropOldest drops the oldest batches of a destination's backlog until it is smaller by the given bytes of bodies, or
+// empty. It counts them as dropped{full}. It works on the leader only. The backlog is what any of the destination's
+// cursors still has to deliver, apart from a replay.
 func (e *Egress) DropOldest(ctx context.Context, name string, bytes uint64) error {
 	dest, err := e.findDestination(name)
 	if err != nil {
@@ -88,8 +89,9 @@ func (e *Egress) findDestination(name string) (fsm.Destination, error) {
 	return dest, fmt.Errorf("no destination %q; there are: %s", name, strings.Join(names, ", "))
 }
 
-// drop moves all cursors of some destinations up to an index, and counts the samples that they pass as dropped. Their
-// deliveries start again afterwards.
+// drop moves all cursors of some destinations up to log index to, and counts the samples that they pass as dropped. It
+// halts the affected deliveries first, so that none of them moves the same cursor, and they start again afterwards. It
+// fails on a node that is not the leader, or that has stopped starting deliveries (quiesced).
 func (e *Egress) drop(ctx context.Context, reason string, to uint64, names ...string) error {
 	e.startStop.Lock()
 	defer e.startStop.Unlock()

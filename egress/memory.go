@@ -29,8 +29,9 @@ type memory struct {
 	claim       *probe.Claim
 }
 
-// memoryFor returns the memory of a destination for the settings t, and creates a new one if they have changed. The
-// caller holds startStop.
+// memoryFor returns what this leader has learned about a destination with the settings t. If the settings have changed,
+// it starts afresh with what depends on them, such as the measured speed and the refused series. t is nil if the
+// configuration file does not name the destination. The caller holds startStop.
 func (e *Egress) memoryFor(name string, t *target) *memory {
 	old := e.memories[name]
 	if old != nil && old.target == t {
@@ -64,7 +65,8 @@ func (e *Egress) memoryFor(name string, t *target) *memory {
 	return m
 }
 
-// updateMetrics sets the gauges of a destination that has a target.
+// updateMetrics sets a destination's gauges of concurrent requests and refused series. It must be called only if the
+// configuration file names the destination, because there is no gate otherwise.
 func (m *memory) updateMetrics() {
 	m.refusedLate.Jobs() // it forgets the series that are gone
 	refused := 0

@@ -45,8 +45,10 @@ type Overtaken struct {
 	FreshTo time.Time
 }
 
-// reach returns how far the newest sample may be ahead of an overtaken one. If overtaking is not allowed, it returns
-// zero and the reason.
+// reach returns how far the storage's newest sample may be ahead of a sample that is still waiting, when newest_first
+// lets new samples overtake a backlog. That is nine tenths of the storage's out-of-order window. If overtaking is not
+// allowed, it returns zero and the reason. The configured window (the claim) is contradicted once the storage has
+// refused a test sample within it.
 func (d *delivery) reach() (reach time.Duration, whyNot string) {
 	_, isContradicted := d.memory.claim.Contradiction()
 	switch window := d.target.OutOfOrderWindow; {
@@ -69,19 +71,24 @@ func (d *delivery) reach() (reach time.Duration, whyNot string) {
 	}
 }
 
+// mayOvertake reports whether newest_first is set and the storage is believed to have an out-of-order window, so that
+// new samples may be sent before a backlog.
 func (d *delivery) mayOvertake() bool {
 	reach, _ := d.reach()
 	return reach > 0
 }
 
 // canConfirm reports whether the storage's responses tell anything about its window. VictoriaMetrics and vmagent accept
-// every sample, so there the configuration alone decides.
+// every sample, so there the configuration alone decides. claim is nil if no out-of-order window is configured, and
+// then there is nothing to confirm.
 func (d *delivery) canConfirm() bool {
 	return d.memory.claim != nil && !d.memory.repeats.IsVictoriaMetrics()
 }
 
-// watchBacklog returns errOvertake as soon as new samples may overtake the backlog. Until then it keeps the gate
-// informed of whether live samples are delayed.
+// watchBacklog implements newest_first during a session of the common lane. It returns errOvertake as soon as new
+// samples may overtake the backlog, which ends the session so that the cursor can jump to the end of the log. Until
+// then it tells the gate whether live samples are delayed, and stores in d.inOrder, for the status, why there is no
+// jump.
 func (d *delivery) watchBacklog(ctx context.Context, sender *send.Sender) error {
 	defer d.memory.gate.SetLiveLate(false)
 	for flow.Sleep(ctx, checkInterval) == nil {
@@ -103,8 +110,9 @@ func (d *delivery) watchBacklog(ctx context.Context, sender *send.Sender) error 
 	return context.Cause(ctx)
 }
 
-// startWindowTest starts the test of the window that a jump needs. Like planJump, it returns nil unless the jump may
-// proceed.
+// startWindowTest starts to test whether the storage has the out-of-order window that is needed before the cursor jumps
+// over the backlog. It does so by resending delivered samples. Like planJump, it returns nil unless the jump may
+// proceed. After a failed test, no new one starts before d.testAgain, because each test interrupts delivery.
 func (d *delivery) startWindowTest(ctx context.Context, sender *send.Sender, need *probe.Need) (_ *probe.Need, whyNot string, err error) {
 	if time.Now().Before(d.testAgain) {
 		return nil, probe.NotConfirmed, nil
@@ -117,8 +125,9 @@ func (d *delivery) startWindowTest(ctx context.Context, sender *send.Sender, nee
 	return need, whyNot, nil
 }
 
-// maxStretchSpan returns the most sample time that a stretch may span, or zero for no limit. It keeps stretches short
-// when a window test needs that; see probe.Claim.LeadFor.
+// maxStretchSpan returns the most sample time that the planner may turn into requests at once (a stretch), starting
+// with the batch first, or zero for no limit. Before newest_first jumps over a backlog, the storage's out-of-order
+// window is tested by resending delivered samples, and that test may need short stretches; see probe.Claim.LeadFor.
 func (d *delivery) maxStretchSpan(first *backlog.Batch) time.Duration {
 	if !d.lane.IsCommon() || !d.target.NewestFirst || !d.canConfirm() {
 		return 0
@@ -128,7 +137,8 @@ func (d *delivery) maxStretchSpan(first *backlog.Batch) time.Duration {
 	return d.memory.claim.LeadFor(first, lag > overtakeAge && d.mayOvertake())
 }
 
-// lag returns how long the first batch after the common cursor has waited beyond the deadline, and that batch.
+// lag returns how long the first batch after the common cursor has waited beyond batch_send_deadline, and that batch.
+// It returns zero and nil if it finds no waiting batch.
 func (d *delivery) lag(ctx context.Context, dest *fsm.Destination) (time.Duration, *backlog.Batch) {
 	first, err := d.egress.firstBatchAfter(ctx, dest.Cursor)
 	if err != nil || first == nil {
@@ -137,8 +147,9 @@ func (d *delivery) lag(ctx context.Context, dest *fsm.Destination) (time.Duratio
 	return d.raft.Now().Sub(time.UnixMilli(first.Time)) - d.target.Queue.deadline(), first
 }
 
-// recordLag tells the gate whether live samples are delayed, so that overtaken parts yield to them. It allows another
-// jump once the backlog is delivered, or a new outage has started.
+// recordLag tells the gate whether live samples are delayed, so that the backlogs which newest_first has jumped over
+// (overtaken parts) leave the link to them. It allows another jump, by clearing d.jumpedAt, once the backlog is
+// delivered or a new outage has started.
 func (d *delivery) recordLag(ctx context.Context) {
 	dest, _ := d.raft.State.Destination(d.lane.Destination)
 	lag, _ := d.lag(ctx, &dest)
@@ -150,9 +161,10 @@ func (d *delivery) recordLag(ctx context.Context) {
 	}
 }
 
-// isFarBehind reports whether a backlog is old enough to be overtaken. Usually that is decided by lag. If a source has
-// only just sent old samples, for example to a new node, their timestamps decide, but only once the source has caught
-// up to the present. Before that, a jump would find no current samples.
+// isFarBehind reports whether a backlog is old enough for newest_first to send new samples before it. Usually that is
+// decided by lag, the time that its first batch has waited beyond batch_send_deadline. If a source has only just sent
+// old samples, for example to a new node, their timestamps decide, but only once the source has caught up to the
+// present. Before that, a jump to the end of the log would find no current samples.
 func (d *delivery) isFarBehind(lag time.Duration, first *backlog.Batch) bool {
 	if lag > overtakeAge {
 		return true
@@ -166,8 +178,11 @@ func (d *delivery) isFarBehind(lag time.Duration, first *backlog.Batch) bool {
 	return isPresent && backlog.IsLater(now, first.BelievedTime(), 2*overtakeAge+d.target.Queue.deadline())
 }
 
-// planJump decides whether the cursor should jump to the end of the log now. If so, it returns the out-of-order window
-// that the jump needs. Otherwise it returns nil, with a reason for the status if something prevents the jump.
+// planJump decides whether the cursor should jump to the end of the log now, so that new samples overtake the backlog
+// (newest_first). If so, it returns the out-of-order window that the jump needs: the age of the oldest waiting sample,
+// plus the estimated time to deliver the backlog with a safety margin. Otherwise it returns nil, with a reason for the
+// status if something prevents the jump. A jump cannot be undone, so it requires a measured speed, and no group may be
+// failing. Below feature level 3, some nodes may be unable to read the command.
 func (d *delivery) planJump(ctx context.Context) (need *probe.Need, whyNot string) {
 	state, now := d.raft.State, d.raft.Now().UnixMilli()
 	reach, whyNot := d.reach()
@@ -224,8 +239,9 @@ func (d *delivery) planJump(ctx context.Context) (need *probe.Need, whyNot strin
 	return &probe.Need{Extent: waiting, After: lowest, Survey: d.survey, Wanted: time.Duration(seconds * float64(time.Second))}, ""
 }
 
-// overtake moves the cursor to the end of the log. It runs between two sessions. If it fails, the next session
-// continues in order.
+// overtake moves the cursor to the end of the log, and leaves the skipped backlog to a new lane, so that new samples
+// are sent first. If a test of the storage's out-of-order window has been started, that must pass first. It runs
+// between two sessions. If it fails, the next session continues in order.
 func (d *delivery) overtake(ctx context.Context) {
 	if d.windowTest != nil && !d.finishWindowTest(ctx) {
 		return
@@ -243,7 +259,8 @@ func (d *delivery) overtake(ctx context.Context) {
 	notify(d.egress.changed)
 }
 
-// finishWindowTest reports whether the storage confirms the window that the jump needs.
+// finishWindowTest reports whether the storage confirms the out-of-order window that is needed before the cursor jumps
+// over the backlog. Each test interrupts delivery, so every failure postpones the next one for longer.
 func (d *delivery) finishWindowTest(ctx context.Context) bool {
 	d.memory.gate.SetLiveLate(true) // so that no probe waits behind an overtaken part
 	defer d.memory.gate.SetLiveLate(false)
@@ -257,7 +274,8 @@ func (d *delivery) finishWindowTest(ctx context.Context) bool {
 	return false
 }
 
-// describeEvidence describes, for the log, why the storage's window is trusted for a jump.
+// describeEvidence describes, for the log, why the storage's window is trusted for a jump. In a jump, newest_first
+// skips the backlog, which the storage must later accept out of order. claim is nil unless a window is configured.
 func (d *delivery) describeEvidence() string {
 	switch {
 	case d.windowTest != nil:
@@ -270,7 +288,8 @@ func (d *delivery) describeEvidence() string {
 }
 
 // awaitOvertaken blocks while sending samples up to the time newest could push an overtaken sample out of the storage's
-// out-of-order window. The overtaken parts then have the whole link, and stay safe even if the estimate of their speed
+// out-of-order window. Overtaken parts are the backlogs that newest_first has jumped over, and that are still being
+// delivered. While the common lane waits, they have the whole link, and stay safe even if the estimate of their speed
 // was wrong.
 func (d *delivery) awaitOvertaken(ctx context.Context, newest int64) error {
 	for {
@@ -315,7 +334,9 @@ func (e *Egress) firstBatchAfter(ctx context.Context, index uint64) (*backlog.Ba
 	return e.log.First(ctx, backlog.Lane{}, index, min(e.options.State.Applied(), index+ageSearchMax), true)
 }
 
-// describeOvertaken returns nil if no part of the backlog is overtaken. It works on followers as well.
+// describeOvertaken returns, for the status, the size and time range of the backlog that newest_first has jumped over
+// and not yet delivered, or nil if there is none. It reads only the state and the log, so it works on followers as
+// well.
 func (e *Egress) describeOvertaken(dest *fsm.Destination) *Overtaken {
 	parts := dest.Overtaken()
 	if len(parts) == 0 {

@@ -46,8 +46,9 @@ type checkpoint struct {
 	passed fsm.Backlog
 }
 
-// PlanReplay plans a replay from the headers of the retained batches that a destination's cursor has passed. The plan
-// starts with the first batch that has a sample at or after since. If since is zero, it includes all retained batches.
+// PlanReplay plans a replay, which sends batches again that a destination's cursor has passed and that the log still
+// retains. It reads only their headers. The plan starts with the first batch that has a sample at or after since. If
+// since is zero, it includes all retained batches. It leaves out the batches that another lane still has to deliver.
 func (e *Egress) PlanReplay(ctx context.Context, name string, since time.Time) (*ReplayPlan, error) {
 	dest, err := e.findDestination(name)
 	if err != nil {
@@ -102,8 +103,9 @@ func (e *Egress) ageLimit(name string) time.Duration {
 	return 0
 }
 
-// checkAge returns ErrPastAgeLimit if sample_age_limit would drop all samples of the plan, or any held sample. The
-// replay would otherwise end a hold without sending its samples.
+// checkAge returns ErrPastAgeLimit if sample_age_limit would drop all samples of the plan, or any held sample. The log
+// holds samples that the destination refused as too old until a replay has passed them, so the replay would otherwise
+// end that hold without sending its samples.
 func (p *ReplayPlan) checkAge(limit time.Duration, now time.Time) error {
 	decisive, which := p.Newest, "the newest one"
 	if !p.oldestHeld.IsZero() {
@@ -117,7 +119,9 @@ func (p *ReplayPlan) checkAge(limit time.Duration, now time.Time) error {
 }
 
 // addBatch adds a batch to the plan. Until a batch has a sample at or after oldestWanted, it moves the plan's start
-// past the batch instead.
+// past the batch instead. It also tracks the oldest sample within a hold, which is a range that the log keeps because
+// the destination refused it as too old. At intervals it adds a checkpoint, where the replay can start if earlier
+// entries expire first.
 func (p *ReplayPlan) addBatch(b *backlog.Batch, oldestWanted int64) {
 	oldest, newest := b.TimeRange()
 	if p.Backlog.Entries == 0 && newest < oldestWanted {
@@ -140,7 +144,8 @@ func (p *ReplayPlan) addBatch(b *backlog.Batch, oldestWanted int64) {
 	}
 }
 
-// command returns the command that starts the plan at its first checkpoint that the log still retains.
+// command returns the command that starts the plan at its first checkpoint that the log still retains. A checkpoint is
+// a possible start of the replay; the batches before it are subtracted from the plan's backlog.
 func (p *ReplayPlan) command(retainedFrom uint64, now time.Time) (*fsm.ReplayOp, error) {
 	i := slices.IndexFunc(p.checkpoints, func(c checkpoint) bool { return c.index+1 >= retainedFrom })
 	if i < 0 || p.checkpoints[i].passed == p.Backlog {
@@ -158,7 +163,8 @@ func (p *ReplayPlan) command(retainedFrom uint64, now time.Time) (*fsm.ReplayOp,
 }
 
 // StartReplay puts the batches of a plan into the destination's backlog again, without those that have left the log
-// since it was made. They get a cursor of their own. It works on the leader only.
+// since it was made. They get a cursor of their own. It works on the leader only. The oldest entries may expire while
+// the command is proposed. The FSM then declines it with fsm.ErrCursor, and it is tried again with a later start.
 func (e *Egress) StartReplay(ctx context.Context, plan *ReplayPlan) (err error) {
 	e.startStop.Lock()
 	defer e.startStop.Unlock()

@@ -78,7 +78,8 @@ func (c ageCheck) run(ctx context.Context, at time.Time) (LateCheck, error) {
 	return LateCheck{ConfirmsAnyAge: result == probe.SampleAccepted}, nil
 }
 
-// offer sends one sample, and returns the response if that refuses it for its time.
+// offer sends one sample, and returns the response if that refuses it for its time. If the sample is accepted, both
+// results are empty. Any other response is an error, because it says nothing about the out-of-order window.
 func (c ageCheck) offer(ctx context.Context, at time.Time) (refusal string, err error) {
 	a, err := sendProbe(ctx, c.client, c.protocol, c.tenant, at)
 	if err != nil {
