@@ -11,6 +11,7 @@ import (
 // precision is the relative error that a storage may add to a value. VictoriaMetrics keeps about 12 digits.
 const precision = 1e-11
 
+// isLower reports whether a is below b by more than a storage's rounding explains.
 func isLower(a, b float64) bool { return a < b-precision*math.Abs(b) }
 
 // isCounter reports whether a series is named like a counter, and no server's samples show it to be a gauge. After a
@@ -45,7 +46,8 @@ func (v *version) showsFall(from, to int64) bool {
 // a later sample of b can be lower than a sample of a, and rate() treats that as a reset.
 //
 // Withholding a scrape gives other samples new neighbours, so this repeats until nothing changes. It terminates because
-// each repeated round has withheld at least one scrape.
+// each repeated round has withheld at least one scrape. Series in which each server reads a different counter
+// (hasOwnValues) are left to whyWithholdScrape.
 func (c *comparison) withholdFalls() {
 	counters := slices.DeleteFunc(slices.Clone(c.series), func(x *series) bool {
 		return len(x.fills) == 0 || !x.isCounter() || x.hasOwnValues()
@@ -76,9 +78,12 @@ func (c *comparison) withholdFalls() {
 	}
 }
 
+// isStored reports whether f only wraps a stored sample, which withholdFalls mixes with the real fills.
 func (f fill) isStored() bool { return f.version == nil }
 
-// keepRising appends next to kept. If the counter would decrease, it withholds the fills that cause the decrease.
+// keepRising appends next to kept, the stored samples and fills of a counter so far. If the counter would decrease, it
+// withholds the scrape to blame: the earlier one if it is a standby's or next is stored, and otherwise that of next,
+// which is then not appended. A decrease stays if both samples are stored, or if the server shows it too.
 func (c *comparison) keepRising(kept []fill, next fill) (_ []fill, hasWithheld bool) {
 	for len(kept) > 0 {
 		last := kept[len(kept)-1]
@@ -125,7 +130,8 @@ func (c *comparison) findFalseResets(x *series) {
 	}
 }
 
-// judgeFall classifies a decrease between two stored samples. It returns "" if the reset is or may be real.
+// judgeFall classifies a decrease between two stored samples of a counter. It returns "" if the reset is or may be
+// real, OtherValues if the servers read different counters under one name, and otherwise FalseReset, which is a fault.
 func (c *comparison) judgeFall(x *series, before, now Sample) Kind {
 	isWatched := false
 	for _, v := range x.versions {
@@ -157,13 +163,15 @@ func (c *comparison) judgeFall(x *series, before, now Sample) Kind {
 	return FalseReset
 }
 
+// hasOwnValues reports whether each server reads a different counter under this name, as when each scrapes itself.
 func (x *series) hasOwnValues() bool {
 	p := x.versions[0].plan
 	return p != nil && p.hasOwnValues
 }
 
 // countersDiffer reports whether two servers' values of any counter of the target are more than two scrapes apart.
-// Neither slow scrapes nor normal clock skew explain such a difference.
+// Neither slow scrapes nor normal clock skew explain such a difference. The servers then read different counters, and
+// mixing their scrapes would show resets.
 func (c *comparison) countersDiffer(p *plan) bool {
 	for _, x := range slices.Concat(p.series...) {
 		if !x.traits.Has(holes.Counter) || x.traits.Has(holes.MayBeGauge) {

@@ -25,6 +25,7 @@ type Timeline struct {
 	scraping [][]bool // by server, whether it has a scrape of the step
 }
 
+// stepOf returns the index of the step that contains t, or of the nearest step if t is outside the timeline.
 func (l *Timeline) stepOf(t int64) int {
 	return int(min(max((t-l.from)/step, 0), int64(len(l.current)-1)))
 }
@@ -36,8 +37,8 @@ func (l *Timeline) isInGap(t, interval int64) bool {
 
 func (l *Timeline) timeOf(i int) int64 { return l.from + int64(i)*step }
 
-// newTimeline finds the current server of each step. It continues from an earlier timeline, if there is one, so that a
-// long gap is refilled from one server.
+// newTimeline finds the current server of each step: the one with the most votes (see countVotes) at about that time.
+// It continues from an earlier timeline, if there is one, so that a long gap is refilled from one server.
 func (s *Site) newTimeline(p Period, earlier *Timeline) *Timeline {
 	steps := int(p.Length()/step) + 1
 	l := &Timeline{from: p.From, current: make([]int, steps), isStored: make([]bool, steps)}
@@ -149,6 +150,7 @@ func (s *Site) serverInCharge(l *Timeline, i, current int) int {
 }
 
 // wasScrapedByOther reports whether another server has reached the instance of a target just before and just after t.
+// Only then was there a choice between servers, so that the stored scrape shows which one was current.
 func (s *Site) wasScrapedByOther(g *target, server int, t int64) bool {
 	for other := range s.servers {
 		if other == server {
@@ -187,6 +189,7 @@ func winner(votes []int, current int) int {
 	return current
 }
 
+// firstWinner returns the winner of the first step in which the votes differ, or otherwise if there is no such step.
 func firstWinner(votes [][]int, otherwise int) int {
 	for _, ofStep := range votes {
 		if slices.Max(ofStep) > slices.Min(ofStep) {
@@ -202,7 +205,8 @@ func (s *Site) Timeline() *Timeline { return s.timeline }
 // CurrentAt returns the server that was current at a time.
 func (s *Site) CurrentAt(t int64) int { return s.timeline.current[s.timeline.stepOf(t)] }
 
-// Scraped returns the periods in which a server has scraped, in order.
+// Scraped returns the periods in which any real server has scraped, in order, each widened by a scrape interval.
+// Outside them, a comparison says nothing about what the storage should have.
 func (s *Site) Scraped() (periods []Period) {
 	l := s.timeline
 	for i := range l.current {

@@ -6,7 +6,8 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 )
 
-// judgeFills decides which fills of a series are to be sent, and adds findings for the others.
+// judgeFills decides which fills of a series are to be sent, and adds findings for the others. A fill that is to be
+// sent is marked as due.
 func (c *comparison) judgeFills(x *series) {
 	verdicts := c.view.Verdicts[x.labels.Hash()]
 	for i := range x.fills {
@@ -19,7 +20,8 @@ func (c *comparison) judgeFills(x *series) {
 	}
 }
 
-// reportFills turns the due fills of a series into findings, and into the samples to send.
+// reportFills reports the fills of a series that no rule has withheld as Missing, and adds them to Result.Fills, per
+// server and with their stale markers. It removes all other fills from x.
 func (c *comparison) reportFills(x *series) {
 	x.fills = slices.DeleteFunc(x.fills, func(f fill) bool { return !f.isDue })
 	for _, f := range x.fills {
@@ -34,6 +36,8 @@ func (c *comparison) reportFills(x *series) {
 	}
 }
 
+// kindOf returns why a fill must not be sent, or Missing if it is to be sent. The first rule that applies decides, and
+// the caller's verdicts on the absences of the series come last.
 func (c *comparison) kindOf(x *series, f *fill, verdicts []Verdict) (Kind, Reason) {
 	if f.scrape.withheld != "" {
 		return f.scrape.withheld, ""
@@ -55,7 +59,8 @@ func (c *comparison) kindOf(x *series, f *fill, verdicts []Verdict) (Kind, Reaso
 	return Missing, ""
 }
 
-// samplesToSend returns the fills from one server, plus the NaN values (not stale markers) of its chosen scrapes.
+// samplesToSend returns the fills from one server, plus the NaN values (not stale markers) of its chosen scrapes. NaNs
+// are never compared, so they are sent only along with a scrape that fills a hole.
 func (c *comparison) samplesToSend(x *series, v *version) (samples []Sample) {
 	for i, f := range x.fills {
 		if f.version == v && c.view.Period.Has(f.T) {
@@ -79,7 +84,8 @@ func (c *comparison) samplesToSend(x *series, v *version) (samples []Sample) {
 const ShardsApart = 30 * second
 
 // mayBeInTransit reports whether a missing sample may still be in a backlog. Each series is sent in order, so a late
-// shard cannot explain a missing sample if a later one is stored.
+// shard cannot explain a missing sample if a later one is stored. The period of a backlog starts ShardsApart early for
+// such shards, which is undone in that case.
 func (c *comparison) mayBeInTransit(x *series, f *fill) bool {
 	hasSuccessor := SpanOf(x.stored).To > f.T
 	for _, p := range c.view.Backlog {
@@ -131,6 +137,9 @@ func shareInterval(a, b, interval int64) bool {
 	return interval > 0 && (a/interval == b/interval || (a-1)/interval == (b-1)/interval)
 }
 
+// presumedDedupInterval guesses the storage's deduplication interval if none is known: the target's scrape interval,
+// rounded to seconds. It returns 0 unless the exporter sets the timestamps, and f is its server's only sample since the
+// previous stored one. next is the index of the stored sample after f.
 func (c *comparison) presumedDedupInterval(x *series, f *fill, next int) int64 {
 	v := f.version
 	if v.plan == nil || v.hasScrapeTimes {
@@ -143,7 +152,8 @@ func (c *comparison) presumedDedupInterval(x *series, f *fill, next int) int64 {
 	return (c.intervalAt(v.plan.target, f.T) + second/2) / second * second
 }
 
-// reportAbsences adds an Absence for each stretch in which a series has fills and no stored sample.
+// reportAbsences adds an Absence for each stretch in which a series has fills and no stored sample. The caller finds
+// out from these whether the series was lost, filtered out or stored under other labels.
 func (c *comparison) reportAbsences(x *series) {
 	for fills := x.fills; len(fills) > 0; {
 		first := fills[0]

@@ -24,6 +24,7 @@ func FamilyOf(metric string) string {
 	return metric
 }
 
+// isOfHistogram reports whether the name or the labels suggest a series of a classic histogram or a summary.
 func (s *Series) isOfHistogram() bool {
 	return FamilyOf(s.Metric()) != s.Metric() || s.Own.Has(model.BucketLabel) || s.Own.Has(model.QuantileLabel)
 }
@@ -44,7 +45,8 @@ type sampleOf struct {
 	time   int64
 }
 
-// withhold records a finding for a sample that lies in a hole, but is not sent.
+// withhold records a finding for a sample that lies in a hole, but is not sent. For a series of a histogram it also
+// remembers the kind, so that keepHistogramsWhole can withhold the other series.
 func (c *comparison) withhold(x *series, v *version, t int64, kind Kind, reason Reason) {
 	c.reportWithReason(kind, reason, v, t)
 	if kind == Deduplicated || !v.isOfHistogram() { // with deduplication, the interval has a sample
@@ -75,10 +77,14 @@ func (c *comparison) keepHistogramsWhole() {
 	}
 }
 
+// mayBePartial reports whether a sample of h is withheld, or its series have different numbers of fills. Otherwise the
+// histogram is sent as a whole, and needs no check.
 func (h histogram) mayBePartial() bool {
 	return slices.ContainsFunc(h, func(x *series) bool { return x.withheld != nil || len(x.fills) != len(h[0].fills) })
 }
 
+// keepWhole withholds the fills of h at each scrape at which they would store an incomplete histogram, and reports
+// them.
 func (c *comparison) keepWhole(h histogram) {
 	reasons := map[sampleOf]Kind{}
 	for _, x := range h {
@@ -99,7 +105,9 @@ func (c *comparison) keepWhole(h histogram) {
 	}
 }
 
-// whyWithholdHistogram returns why a histogram would be incomplete at a scrape, or "" if it can be sent.
+// whyWithholdHistogram returns why a histogram would be incomplete at a scrape, or "" if it can be sent. A complete
+// scrape of an authoritative server is always sent. Any other must supply the series that are stored before or after
+// it, if there are any, because a histogram that lacks some of its buckets gives wrong quantiles.
 func (c *comparison) whyWithholdHistogram(h histogram, at sampleOf) Kind {
 	var reason Kind
 	for _, x := range h {
@@ -169,6 +177,8 @@ func (h histogram) countSupplied(at sampleOf) (count int) {
 	return count
 }
 
+// isSupplied reports whether the series leaves nothing missing from its histogram at a scrape: its sample is stored, is
+// about to be sent, or is a NaN other than a stale marker.
 func (x *series) isSupplied(at sampleOf) bool {
 	_, isFilled := slices.BinarySearchFunc(x.fills, at.time, func(f fill, t int64) int { return cmp.Compare(f.T, t) })
 	if isFilled && x.withheld[at] == "" || hasTime(x.stored, at.time) {

@@ -13,7 +13,7 @@ type place struct {
 }
 
 // isHole reports whether a whole interval is missing at this place. A change of server can stretch the distance between
-// two samples to 1.5 intervals, which is not a hole.
+// two samples to 1.5 intervals, which is not a hole. A missing neighbour counts as one interval away.
 func (p place) isHole(interval int64) bool {
 	if p.isAmongOwn {
 		return true
@@ -29,7 +29,9 @@ func (p place) isHole(interval int64) bool {
 }
 
 // addSamples calls accept for each sample in own whose time is not in have. It returns have merged with the times of
-// the accepted samples. An accepted sample counts as a neighbour of the next one.
+// the accepted samples. An accepted sample counts as a neighbour of the next one. own holds the samples of one server,
+// and have the sorted times that are stored or already filled. accept gets the sample's index in own and its distances
+// to its neighbours, and decides whether it fills a hole.
 func addSamples(have []int64, own []Sample, accept func(i int, at place) bool) []int64 {
 	all := make([]int64, 0, max(len(have), len(own)))
 	next := 0 // the index in have of the neighbour after the sample

@@ -47,7 +47,8 @@ func (c *comparison) findMarkers(x *series) map[*version][]Sample {
 }
 
 // endsSeries reports whether a server's NaN is a stale marker that ends the series, given all its stored and filled
-// samples. It also returns the times of the samples before and after the marker.
+// samples. It also returns the times of the samples before and after the marker. A marker must not be sent if another
+// server shows that the series continued, because it would hide the series from queries.
 func (c *comparison) endsSeries(x *series, v *version, all []Sample, marker Sample) (last, next int64, ends bool) {
 	i, _ := search(all, marker.T)
 	own, _ := search(v.Samples, marker.T)

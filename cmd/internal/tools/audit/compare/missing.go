@@ -28,7 +28,8 @@ func (v *version) scrapeOf(t int64) (f *choice, isExact bool) {
 	return &v.plan.choices[v.server][i], isExact
 }
 
-// findFills finds the samples that fill the holes of a series.
+// findFills sets x.fills to the servers' samples that lie in holes of a series and may fill them. It tries the current
+// server first, so that a standby supplies only what is still missing. Later rules may withhold some of these fills.
 func (c *comparison) findFills(x *series) {
 	have := timesOf(x.stored)
 	for _, v := range x.versions {
@@ -166,7 +167,7 @@ func (c *comparison) whyWithholdSample(x *series, v *version, i int, scrape *cho
 
 // hasFailedForOneServer reports whether, near the time of a sample, one server failed to scrape a target that another
 // server reached. A fill then replaces the `up` of the failed scrape, and the other series that describe the scrape may
-// come from either server.
+// come from either server. So a hole in those series is not a fault.
 func (c *comparison) hasFailedForOneServer(v *version, i int) bool {
 	t, reach := v.Samples[i].T, 2*c.intervalOf(v, i)
 	for server, scrapes := range v.plan.scrapes {

@@ -34,7 +34,9 @@ func Subtract(periods, others []Period) []Period {
 	return convert[Period](holes.Closed(convert[fsm.Period](periods), convert[fsm.Period](others)))
 }
 
-// StepsAway divides the time from edge to limit into periods of doubling length. limit may be before edge.
+// StepsAway divides the time from edge to limit into periods of doubling length. limit may be before edge. The nearest
+// period comes first and is at most 20 minutes long, so a search finds something near cheaply, and something far in few
+// queries.
 func StepsAway(edge, limit int64) (steps []Period) {
 	for length := int64(20 * minute); edge != limit; length *= 2 {
 		next := min(max(limit, edge-length), edge+length)

@@ -12,7 +12,8 @@ import (
 // by its own interval, neither has a hole, so each push is checked individually.
 const samePush = second / 2
 
-// isPushed reports whether an application has pushed a series for which no target was found.
+// isPushed reports whether a series for which no target was found counts as pushed by an application, rather than as a
+// rule result or an alert. Pushed samples have no regular interval, so each is checked individually.
 func (s *Site) isPushed(series *Series) bool {
 	if !series.MayBePushed || series.traits().Has(holes.Rule|holes.Alert) {
 		return false

@@ -28,6 +28,7 @@ type choice struct {
 	interval int64
 }
 
+// planOf returns the plan of a target, and creates an empty one on first use. It returns nil if g is nil.
 func (c *comparison) planOf(g *target) *plan {
 	if g == nil || c.plans[g] != nil {
 		return c.plans[g]
@@ -43,6 +44,8 @@ func (c *comparison) planOf(g *target) *plan {
 	return p
 }
 
+// add records that a server gets a series from the plan's target. The metrics that the server generates, such as `up`,
+// are left out of names, because all targets have them.
 func (p *plan) add(x *series, server int) {
 	p.series[server] = append(p.series[server], x)
 	if !x.isReport() {
@@ -63,6 +66,7 @@ func (c *comparison) chooseScrapes(p *plan) {
 	c.offer(p, have, func(_ int, scrape Sample) bool { return !isGood(scrape) })
 }
 
+// markStored marks each scrape whose timestamp the storage has, in the target's `up` or in any of its series in view.
 func (p *plan) markStored() {
 	for server, scrapes := range p.scrapes {
 		mark := func(i int) { p.choices[server][i].isStored = true }
@@ -73,6 +77,7 @@ func (p *plan) markStored() {
 	}
 }
 
+// storedTimes returns the sorted times of the stored scrapes, of all servers, whose `up` sample satisfies is.
 func (p *plan) storedTimes(is func(Sample) bool) (times []int64) {
 	for server, scrapes := range p.scrapes {
 		for i, scrape := range scrapes {
@@ -85,7 +90,8 @@ func (p *plan) storedTimes(is func(Sample) bool) (times []int64) {
 	return slices.Compact(times)
 }
 
-// offer chooses offered scrapes for the holes between the times in have. It returns have merged with the times of the
+// offer tries the scrapes that isOffered selects as fills for the holes between the times in have. It marks each one
+// that lies in a hole as chosen, or as withheld if a rule forbids it. It returns have merged with the times of the
 // chosen scrapes.
 func (c *comparison) offer(p *plan, have []int64, isOffered func(server int, scrape Sample) bool) []int64 {
 	for server, scrapes := range p.scrapes[:c.unread] {
@@ -107,7 +113,9 @@ func (c *comparison) offer(p *plan, have []int64, isOffered func(server int, scr
 	return have
 }
 
-// whyWithholdScrape returns why a scrape must not fill a hole, or "" if it may.
+// whyWithholdScrape returns why a scrape must not fill a hole, or "" if it may. A standby's scrape is withheld if its
+// replica did not really miss it, but had the target under other labels, or saw it begin or end at a slightly different
+// time.
 func (c *comparison) whyWithholdScrape(p *plan, server, i int, at place) Kind {
 	scrape, interval := p.scrapes[server][i], p.choices[server][i].interval
 	if !isGood(scrape) {
@@ -175,6 +183,7 @@ func (c *comparison) shareWithheld() {
 	}
 }
 
+// areAllGood reports whether there is at least one scrape, and all have succeeded.
 func areAllGood(scrapes []Sample) bool {
 	return len(scrapes) > 0 && !slices.ContainsFunc(scrapes, func(s Sample) bool { return !isGood(s) })
 }
@@ -204,7 +213,8 @@ func (c *comparison) isRenamed(p *plan, server, other int, t, interval int64) bo
 	return false
 }
 
-// isShared reports whether a server scrapes the target both before and after t.
+// isShared reports whether a server scrapes the target both before and after t. If so, it has this target in addition
+// to the one that isRenamed asks about, so neither is a renamed form of the other.
 func (g *target) isShared(server int, t, interval int64) bool {
 	reach := 2 * max(interval, intervalNear(g.scrapes[server], len(g.scrapes[server])/2))
 	before, after := Period{t - reach, t}, Period{t, t + reach}
@@ -229,7 +239,8 @@ const edgeScrapes = 2
 // isAtEdge reports whether the other server lacks a successful scrape only because of a difference in timing.
 //
 // Servers see a pod's deletion at different times. If a scraped it last at 10:00:00 and b at 10:00:22, a has not missed
-// that scrape. The same holds where a target begins, fails or recovers.
+// that scrape. The same holds where a target begins, fails or recovers. Such a scrape of server is withheld, because it
+// would keep the pod alive past the other server's stale marker.
 func (s *Site) isAtEdge(g *target, server, other int, t, interval int64) bool {
 	own := g.scrapes[server]
 	reach := (edgeScrapes + 1) * interval
@@ -283,6 +294,7 @@ func (p *plan) spellsDifferently(server, other int) bool {
 	return differs
 }
 
+// hasOwnBuckets reports whether server has a bucket that the other server does not, although both have its metric.
 func (p *plan) hasOwnBuckets(server, other int) bool {
 	return slices.ContainsFunc(p.series[server], func(x *series) bool {
 		return x.isBucket() && p.names[other][x.name] && !x.isOf(other)

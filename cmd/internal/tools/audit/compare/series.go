@@ -131,7 +131,8 @@ func search(samples []Sample, t int64) (int, bool) {
 	return low, low < len(samples) && samples[low].T == t
 }
 
-// indexOf returns the index of a stored sample among a server's, or -1.
+// indexOf returns the index of the server's sample with the time and, up to rounding, the value of the stored sample s,
+// or -1.
 func indexOf(samples []Sample, s Sample) int {
 	i, found := search(samples, s.T)
 	if !found || isLower(s.V, samples[i].V) || isLower(samples[i].V, s.V) {

@@ -115,6 +115,7 @@ func (g *target) hasTimesOf(server int, series *Series) bool {
 	return hasTime(g.scrapes[server], span.From) && hasTime(g.scrapes[server], span.To-1)
 }
 
+// storedOfNoServer returns the stored scrapes whose timestamps no server has. They are attributed to the unread server.
 func (g *target) storedOfNoServer() (scrapes []Sample) {
 	for _, scrape := range g.stored {
 		if !slices.ContainsFunc(g.scrapes, func(own []Sample) bool { return hasTime(own, scrape.T) }) {
@@ -124,6 +125,8 @@ func (g *target) storedOfNoServer() (scrapes []Sample) {
 	return scrapes
 }
 
+// addScrapes adds the samples of a server's `up` series to its target, which it creates if necessary. Servers share a
+// target if `up` has the same labels in the storage. If a rule drops `up`, its labels on the server are used instead.
 func (s *Site) addScrapes(byLabels map[uint64]*target, server int, up *Series) {
 	key := up.Labels.Hash()
 	if up.Labels.IsEmpty() {
@@ -153,6 +156,7 @@ func (s *Site) addScrapes(byLabels map[uint64]*target, server int, up *Series) {
 // evidenceMin is the number of scrapes needed to rule out a coincidence.
 const evidenceMin = 3
 
+// findIntervals sets the median and the longest scrape interval of the site, from the targets that have enough scrapes.
 func (s *Site) findIntervals() {
 	var intervals []int64
 	for _, g := range s.targets {
@@ -194,6 +198,7 @@ func (s *Site) findReplicas(others [][]Series) {
 	}
 }
 
+// haveCommonTarget reports whether servers a and b scrape the same instance in the same job, which makes them replicas.
 func (s *Site) haveCommonTarget(a, b int, isSameJob func(a, b string) bool) bool {
 	for _, g := range s.targets {
 		if len(g.scrapes[a]) == 0 {
@@ -208,7 +213,7 @@ func (s *Site) haveCommonTarget(a, b int, isSameJob func(a, b string) bool) bool
 	return false
 }
 
-// SendsUp reports whether the rules let an `up` of a job through.
+// SendsUp reports whether any `up` series of a job passes the relabelling rules, and so belongs in the storage.
 func (s *Site) SendsUp(job string) bool { return s.sendsUp[job] }
 
 // Interval returns the longest scrape interval.
@@ -232,6 +237,7 @@ func (s *Site) intervalAt(g *target, t int64) (interval int64) {
 	return cmp.Or(interval, s.interval)
 }
 
+// isGood reports whether a scrape, which is a sample of `up`, has succeeded.
 func isGood(scrape Sample) bool { return scrape.V != 0 }
 
 // isReached reports whether a server has a successful scrape of the target within reach of t.
@@ -239,7 +245,8 @@ func (g *target) isReached(server int, t, reach int64) bool {
 	return slices.ContainsFunc(around(g.scrapes[server], t, reach), isGood)
 }
 
-// targetOf returns the target whose scrapes brought a series, or nil.
+// targetOf returns the target whose scrapes brought a series, or nil, as for an alert or a rule result. Of the targets
+// whose labels the series has, it takes the one with the most labels.
 func (s *Site) targetOf(server int, series *Series) *target {
 	traits := series.traits()
 	if traits.Has(holes.Alert) {
@@ -276,6 +283,8 @@ func hasAll(set, part labels.Labels) bool {
 	return has
 }
 
+// indexByTime returns, for each real server, the target that it scraped at each timestamp. The entry is nil if several
+// targets share the timestamp.
 func (s *Site) indexByTime() []map[int64]*target {
 	index := make([]map[int64]*target, s.unread)
 	for server := range index {

@@ -101,7 +101,7 @@ func isChanging(samples []Sample) bool {
 }
 
 // AreSideBySide reports whether two stored series were written at the same time, for longer than the overlap that a
-// reload causes.
+// reload causes. If so, they are two different series, and neither is the other under earlier labels.
 func AreSideBySide(a, b []Sample) bool {
 	count := 0
 	for k, s := range a {

@@ -29,7 +29,8 @@ func (c *comparison) findTwice(x *series) {
 	}
 }
 
-// findBetween returns the times of the stored samples that lie between two consecutive ones of a server.
+// findBetween returns the times of the stored samples that lie between two consecutive ones of a server. The server has
+// missed nothing there, so another sender has stored the same interval again.
 func (c *comparison) findBetween(x *series, v *version) (times []int64) {
 	previous := -2 // the index of the server's last sample that is stored
 	next := 0      // the index of the stored sample after that one
@@ -68,13 +69,15 @@ func (x *series) isOfTwoSenders(v *version, stretch []Sample) bool {
 	return v.hasScrapeTimes || x.isAllOfOneServer(stretch[1])
 }
 
+// isAllOfOneServer reports whether a single real server has all these stored samples, with the same times and values.
 func (x *series) isAllOfOneServer(stored ...Sample) bool {
 	return slices.ContainsFunc(x.versions, func(v *version) bool {
 		return !slices.ContainsFunc(stored, func(s Sample) bool { return indexOf(v.Samples, s) < 0 })
 	})
 }
 
-// areConsecutive reports whether no sample can be missing between sample i and the previous one.
+// areConsecutive reports whether no sample can be missing between sample i and the previous one. Any other sample that
+// is stored between the two is then surplus, and not a fill.
 func (c *comparison) areConsecutive(v *version, i int) bool {
 	from, to := v.Samples[i-1].T, v.Samples[i].T
 	if len(Within(v.NaNs, Period{from, to})) > 0 { // the series had ended in between
@@ -92,6 +95,7 @@ func (c *comparison) areConsecutive(v *version, i int) bool {
 	return isOneInterval(to-from, interval)
 }
 
+// isOneInterval reports whether distance is at most one interval, allowing a quarter for jitter.
 func isOneInterval(distance, interval int64) bool { return distance < 5*interval/4 }
 
 // wouldStoreIntervalTwice reports whether adding scrape i would leave another server's scrape between two consecutive

@@ -142,6 +142,8 @@ func (c *comparison) collect() {
 	}
 }
 
+// count adds a series to Result.Checked, with its numbers of samples in the judged period, unless no server has any
+// there.
 func (c *comparison) count(x *series) {
 	most := 0
 	for _, v := range x.versions {
@@ -163,6 +165,8 @@ func (c *comparison) count(x *series) {
 // report adds a sample to the findings, unless it is in the margin.
 func (c *comparison) report(kind Kind, v *version, t int64) { c.reportWithReason(kind, "", v, t) }
 
+// reportWithReason adds the sample of v at t to the findings, unless it is in the margin. It flags the findings that
+// one view cannot settle, for the caller to check further: see Finding.IsDoubtful and Finding.IsOfUnread.
 func (c *comparison) reportWithReason(kind Kind, reason Reason, v *version, t int64) {
 	if c.view.Period.Has(t) {
 		c.result.addFinding(Finding{
@@ -173,6 +177,8 @@ func (c *comparison) reportWithReason(kind Kind, reason Reason, v *version, t in
 	}
 }
 
+// isDoubtful reports whether series outside the view could rule out sending a missing sample. That is so if it comes
+// from a standby, or belongs to a histogram and its scrape is stored.
 func (c *comparison) isDoubtful(v *version, t int64) bool {
 	if !c.isAuthoritative(v.server, t) {
 		return true
@@ -180,6 +186,7 @@ func (c *comparison) isDoubtful(v *version, t int64) bool {
 	return v.plan != nil && hasTime(v.plan.target.stored, t) && v.isOfHistogram()
 }
 
+// isOf reports whether a server has samples of the series.
 func (x *series) isOf(server int) bool {
 	return slices.ContainsFunc(x.versions, func(v *version) bool { return v.server == server && len(v.Samples) > 0 })
 }
