@@ -54,7 +54,9 @@ var onOtherInstance = searchArea{keptOf: func(s *compare.Series) labels.Labels {
 	return kept.Labels()
 }}
 
-// findCandidates returns the best candidate for each absence and label change. The absences must belong to one job.
+// findCandidates returns the best candidate for each absence and label change. The absences must belong to one job. A
+// candidate is a stored series that may be the absent one under earlier labels. The result has the most alike first,
+// and omits candidates without a sample in the absence.
 func (s *search) findCandidates(ctx context.Context, absences []*compare.Absence, seen compare.Period) ([]*candidate, error) {
 	candidates, err := s.listCandidates(ctx, absences, onSameInstance)
 	if err != nil {
@@ -121,6 +123,8 @@ func (s *search) listSent(ctx context.Context, p compare.Period, matchers []*lab
 	return sent, err
 }
 
+// withCandidate adds stored to the candidates of a, and keeps the candidatesMax most plausible: those with the fewest
+// rewritten labels, then with the nearest last value, then with the fewest changed labels.
 func withCandidate(kept []*candidate, a *compare.Absence, stored compare.Series) []*candidate {
 	own := compare.Within(a.Series.Samples, a.Period)
 	kept = append(kept, &candidate{
@@ -155,7 +159,8 @@ func withFewOfEachChange(candidates []*candidate) (kept []*candidate) {
 	return kept
 }
 
-// compareCandidates sets the likeness of each candidate.
+// compareCandidates reads the samples of each candidate, and sets its likeness: how well they match the absent series.
+// A candidate that is stored at the same time as that series is Different.
 func (s *search) compareCandidates(ctx context.Context, candidates []*candidate, seen compare.Period) error {
 	var wanted, pairs []compare.Series
 	for _, c := range candidates {

@@ -27,7 +27,9 @@ const (
 	wasRewritten                   // some other value, from a rule that has been removed
 )
 
-// changeBetween returns the change that would explain a stored series as the earlier form of a server's.
+// changeBetween returns the change that would explain a stored series as the earlier form of a server's. For each label
+// that differs, it records whether the earlier value is a constant, is the one in the server's database, or cannot be
+// derived.
 func changeBetween(series *compare.Series, stored labels.Labels) (c change) {
 	add := func(name, earlier string) {
 		switch own := series.Own.Get(name); {
@@ -68,6 +70,7 @@ func (c change) earlierLabels(series *compare.Series) labels.Labels {
 	return b.Labels()
 }
 
+// affects reports whether the series had other labels before the change.
 func (c change) affects(series *compare.Series) bool {
 	return !labels.Equal(c.earlierLabels(series), series.Labels)
 }

@@ -70,6 +70,9 @@ type filterSigns struct {
 	withMetric []compare.Period
 }
 
+// signsOfFilter looks at what is stored of the job of a: during the absence, before it and, if the series is not stored
+// afterwards, after it. The series counts as filtered if other series of its metric are stored during the absence, or
+// if the job is stored without the metric and the storage has not had the metric before.
 func (f *filters) signsOfFilter(ctx context.Context, a *compare.Absence) (signs filterSigns, err error) {
 	if err := f.checkWithin(ctx, a, &signs); err != nil || signs.isFiltered {
 		return signs, err
@@ -127,7 +130,9 @@ func (f *filters) momentsAfter(t int64) (moments []compare.Period) {
 	}
 }
 
-// checkWithin checks which metrics of the job are stored near the start, the middle and the end of an absence.
+// checkWithin checks which metrics of the job are stored near the start, the middle and the end of an absence. It adds
+// what they show to signs. It stays clear of the edges, where a lost series may stop earlier or resume later than the
+// others.
 func (f *filters) checkWithin(ctx context.Context, a *compare.Absence, signs *filterSigns) error {
 	inner := compare.Within(a.Series.Samples, a.Lacking.Widen(-f.edgeBlur()-f.momentLength()))
 	if len(inner) == 0 {
@@ -158,7 +163,9 @@ func (f *filters) checkWithinShort(ctx context.Context, a *compare.Absence, sign
 	return err
 }
 
-// updateSigns updates signs, given the job's metrics that are stored at a time when the series of a is not.
+// updateSigns updates signs, given the job's metrics that are stored at a time when the series of a is not. If the job
+// is stored without the metric, a filter may have dropped the metric. If other series of the metric are stored, the
+// series counts as filtered.
 func (f *filters) updateSigns(a *compare.Absence, metrics metricSet, signs *filterSigns) {
 	if len(metrics) > 0 && !metrics.has(a.Series) {
 		signs.lacksMetric = true
@@ -174,7 +181,9 @@ func (f *filters) hasWholeMetric(a *compare.Absence, metrics metricSet) bool {
 	return metrics.has(a.Series) && (metrics["up"] || !f.sendsUp(a.Series.Job()))
 }
 
-// checkAround checks the job at the given moments outside an absence, until it finds the metric stored.
+// checkAround checks the job at the given moments outside an absence, until it finds the metric stored. It adds that
+// moment to signs.withMetric, for the caller to check the series itself there. If it first finds the job stored without
+// the metric although the servers had the metric, it sets signs.lacksMetric.
 func (f *filters) checkAround(ctx context.Context, a *compare.Absence, moments []compare.Period, signs *filterSigns) error {
 	moments, err := f.startAtEdgeOfGap(ctx, a, moments)
 	if err != nil {
@@ -245,7 +254,8 @@ func (f *filters) findEdge(ctx context.Context, a *compare.Absence, without, wit
 	return with, nil
 }
 
-// missingAt returns the absences whose series exists on its server throughout moment, but is not in the storage.
+// missingAt returns the absences whose series exists on its server throughout moment, but is not in the storage. Other
+// series of their metrics are stored at that moment, so these count as filtered.
 func (f *filters) missingAt(ctx context.Context, absences []*compare.Absence, moment compare.Period) ([]*compare.Absence, error) {
 	v, err := f.reader.ReadSparse(ctx, seriesOf(absences), moment.Widen(f.edgeBlur()), 0)
 	if err != nil {

@@ -32,7 +32,8 @@ func sideLength(interval int64) int64 {
 func delayOf(a *compare.Absence) compare.Delay { return a.Series.Delay }
 
 // decideUnrelated limits a refill to the requested period. Of the earlier timestamps, it allows only samples that were
-// scraped within the period, and the start of a hole that continues into the named gap.
+// scraped within the period, and the start of a hole that continues into the named gap. All other earlier samples get
+// the verdict Unrelated, and are not sent.
 func (j *Judge) decideUnrelated(
 	ctx context.Context, absences []*compare.Absence, judged compare.Period, interval int64, out verdicts,
 ) error {
@@ -51,7 +52,9 @@ func (j *Judge) decideUnrelated(
 	return nil
 }
 
-// findLossStarts returns the time from which to refill each series whose hole continues into the named gap.
+// findLossStarts returns the time from which to refill each series whose hole continues into the named gap. That is the
+// series' last stored sample before the gap, if a stuck shard has stopped it before the requested period. It also
+// records the earliest such time for EarliestLoss, so that the caller can read further back.
 func (j *Judge) findLossStarts(
 	ctx context.Context, absences []*compare.Absence, interval int64,
 ) (map[*compare.Absence]int64, error) {
@@ -81,7 +84,8 @@ func (j *Judge) findLossStarts(
 	return starts, nil
 }
 
-// decideSkipped marks what lies in a skipped gap, or in its ragged edges unless those are part of another gap.
+// decideSkipped marks what lies in a skipped gap, or in its ragged edges unless those are part of another gap. An
+// operator has accepted that loss, so nothing is sent for it.
 func (j *Judge) decideSkipped(absences []*compare.Absence, interval int64, out verdicts) {
 	for _, skipped := range j.gaps.Skipped {
 		edges := compare.Subtract([]compare.Period{skipped.Widen(raggedEdge(interval))}, j.gaps.Listed)

@@ -22,6 +22,8 @@ func (m metricSet) has(series *compare.Series) bool {
 	return m[series.Labels.Get(model.MetricNameLabel)]
 }
 
+// hasOnlyOtherJobs reports whether the set has only the placeholder anyOfGroup: the group is stored, but this job is
+// not.
 func (m metricSet) hasOnlyOtherJobs() bool { return len(m) == 1 && m[anyOfGroup] }
 
 type jobMoment struct {
@@ -53,7 +55,8 @@ func newJobIndex(reader Reader, facts *Facts) *jobIndex {
 // momentsMax limits the number of cached responses.
 const momentsMax = 2000
 
-// recordRefill must be called before the fills are sent.
+// recordRefill remembers the periods that this run fills, per job and metric and for the whole group. It must be called
+// before the fills are sent. Otherwise the part of a job that is already sent would suggest that the rest was filtered.
 func (j *jobIndex) recordRefill(fills []compare.Fill) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -73,7 +76,8 @@ func (j *jobIndex) labelsOfJob(a *compare.Absence) labels.Labels {
 	return a.Series.Labels.MatchLabels(true, append(names, model.JobLabel)...)
 }
 
-// storedAt returns the metrics of the job of a that are stored at moment.
+// storedAt returns the metrics of the job of a that are stored at moment. Metrics that this run has refilled there do
+// not count. If only other jobs of the group are stored, the set has just the placeholder anyOfGroup.
 func (j *jobIndex) storedAt(ctx context.Context, a *compare.Absence, moment compare.Period) (metricSet, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -127,8 +131,9 @@ func (j *jobIndex) isGroupStored(ctx context.Context, a *compare.Absence, moment
 	return isStored, nil
 }
 
-// queryMetrics returns the stored metrics of the job's series that have the labels in set and none of the
-// labels in without.
+// queryMetrics returns the stored metrics of the job's series that have the labels in set and none of the labels in
+// without. If set has no job label, it returns the metrics of the series without a job, plus the placeholder anyOfGroup
+// if anything with these labels is stored.
 func (j *jobIndex) queryMetrics(
 	ctx context.Context, job string, set labels.Labels, p compare.Period, without ...string,
 ) (metricSet, error) {
@@ -211,7 +216,9 @@ func (j *jobIndex) sentAt(ctx context.Context, job string, moment compare.Period
 	return common, nil
 }
 
-// wasStoredBefore reports whether any series with the job and metric of a is stored before the absence.
+// wasStoredBefore reports whether any series with the job and metric of a is stored before the absence. If so, no
+// filter has dropped the whole metric. Each answer narrows the cached period in which the metric's first stored sample
+// lies, which saves most later queries.
 func (j *jobIndex) wasStoredBefore(ctx context.Context, a *compare.Absence) (bool, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

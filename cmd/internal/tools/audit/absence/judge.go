@@ -75,7 +75,8 @@ func (j *Judge) SetGaps(gaps Gaps) {
 	j.survey.forgetMissingSides()
 }
 
-// GapsWithoutSide returns the gaps for which no side was found since the last call of SetGaps.
+// GapsWithoutSide returns the gaps for which no side was found since the last call of SetGaps. Nothing shows which
+// series belong in such a gap, so a refill leaves it open.
 func (j *Judge) GapsWithoutSide() []compare.Period { return j.survey.gapsWithoutSide() }
 
 // EarliestLoss returns the earliest time at which comparisons have shown the loss of the named gap to start, or 0.
@@ -95,7 +96,9 @@ func (j *Judge) StoredInstead() string {
 // RecordRefill must be called before fills are sent, so that they are not taken as evidence about past filters.
 func (j *Judge) RecordRefill(fills []compare.Fill) { j.jobs.recordRefill(fills) }
 
-// Compare compares a view, and repeats the comparison as long as its absences lead to new substitutes.
+// Compare compares a view, and repeats the comparison as long as its absences lead to new substitutes. site is called
+// for each round, because substitutes can change which server seems to have been current. The result has no verdicts
+// yet: pass it to Decide.
 func (j *Judge) Compare(ctx context.Context, v *compare.View, site func() *compare.Site) (compare.Result, error) {
 	v.WantsPushed = j.facts.AreRulesUnchanged
 	for {
@@ -114,8 +117,10 @@ func (j *Judge) Compare(ctx context.Context, v *compare.View, site func() *compa
 	}
 }
 
-// Decide applies the verdicts to the result of a view. The returned result contains only the fills that certainly
-// belong in the storage.
+// Decide finds a verdict for each absence in the result of Compare, and compares the view again if any verdict
+// withholds samples. The returned result contains only the fills that certainly belong in the storage. The checks run
+// in order of precedence: other labels, the requested period, skipped gaps, respelled buckets, the sides of listed
+// gaps, and filters elsewhere.
 func (j *Judge) Decide(ctx context.Context, v *compare.View, site *compare.Site, result compare.Result) (compare.Result, error) {
 	out, relabelled := verdicts{}, j.search.known()
 	var absences []*compare.Absence
@@ -173,6 +178,8 @@ func (vs verdicts) undecided(absences []*compare.Absence, judged compare.Period)
 	})
 }
 
+// areAllMissing reports whether no verdict withholds anything. A comparison with the verdicts would then send the same
+// fills.
 func (vs verdicts) areAllMissing() bool {
 	for _, list := range vs {
 		if slices.ContainsFunc(list, func(v compare.Verdict) bool { return v.Kind != compare.Missing }) {

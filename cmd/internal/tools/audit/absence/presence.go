@@ -36,7 +36,8 @@ func findPresence(ctx context.Context, reader Reader, servers int, p compare.Per
 	return queryWitnesses(ctx, reader, servers, p, others)
 }
 
-// queryWitnesses queries the storage for a few matching series of each job and metric.
+// queryWitnesses queries the storage for a few matching series of each job and metric, the witnesses, to learn when the
+// group is stored in p. A server counts as current if it has most of the stored timestamps of its witnesses.
 func queryWitnesses(ctx context.Context, reader Reader, servers int, p compare.Period, matcher *labels.Matcher) (found presence, _ error) {
 	var all []int
 	for server := range servers {

@@ -24,8 +24,12 @@ func (l loss) isDelayed() bool { return l.delay.Max > 0 }
 // timestamps returns the timestamps that were scraped during the gap.
 func (l loss) timestamps() compare.Period { return l.delay.Shift(l.gap) }
 
+// withEdges returns the lost timestamps with the ragged edges on both ends. A verdict that sends a series covers this
+// period.
 func (l loss) withEdges() compare.Period { return l.timestamps().Widen(raggedEdge(l.step)) }
 
+// withSides returns the lost timestamps and the gap, with both sides. A verdict that withholds a series covers this
+// period.
 func (l loss) withSides() compare.Period {
 	return l.timestamps().Union(l.gap).Widen(sideLength(l.step))
 }
@@ -36,6 +40,7 @@ func (l loss) withRestart() compare.Period {
 	return l.timestamps().Union(l.gap).Widen(raggedEdge(l.step))
 }
 
+// hourBefore returns the hour before the lost timestamps, in which a series that stopped early is looked for.
 func (l loss) hourBefore() compare.Period {
 	return compare.Period{From: l.timestamps().From - compare.DelayMax, To: l.timestamps().From}
 }
@@ -46,6 +51,8 @@ func (l loss) firstScrapes() compare.Period {
 	return compare.Period{From: l.timestamps().To, To: l.firstScrapesAfterRestart().To}
 }
 
+// firstScrapesAfterRestart returns the period just after the gap in which every series that resumes has a timestamp,
+// even if its server has restarted and sends nothing older.
 func (l loss) firstScrapesAfterRestart() compare.Period {
 	return compare.Period{From: l.gap.To, To: l.gap.To + raggedEdge(l.step) + l.step}
 }

@@ -41,7 +41,8 @@ func (list relabellings) has(c change, p compare.Period) bool {
 }
 
 // encloses reports whether an absence is part of a period that is stored under other labels. A pod that existed only
-// during a hole in that period has no substitute of its own, and is treated like the rest of its job.
+// during a hole in that period has no substitute of its own, and is treated like the rest of its job. Such an absence
+// is not refilled, because the labels that its samples had are unknown.
 func (list relabellings) encloses(a *compare.Absence) bool {
 	if a.HasSubstitute {
 		return true
@@ -63,7 +64,8 @@ func (list relabellings) encloses(a *compare.Absence) bool {
 	return false
 }
 
-// querySubstitutes returns what the storage has of a view's series under their earlier labels.
+// querySubstitutes returns what the storage has of a view's series under their earlier labels. It queries once for each
+// known label change that overlaps the view, and returns the series with their current labels.
 func (s *search) querySubstitutes(ctx context.Context, v *compare.View, known relabellings) (all []compare.Series, err error) {
 	isDone := map[string]bool{}
 	for _, r := range known {
@@ -86,7 +88,9 @@ func (s *search) querySubstitutes(ctx context.Context, v *compare.View, known re
 	return all, nil
 }
 
-// queryEarlier returns the substitutes for one label change, renamed to the current labels.
+// queryEarlier returns the substitutes for one label change, renamed to the current labels. It derives the earlier
+// labels of each affected series in the view, and queries them in p. Labels whose earlier values are unknown may have
+// any value, and the samples then decide between the matches.
 func (s *search) queryEarlier(ctx context.Context, v *compare.View, c change, p compare.Period) ([]compare.Series, error) {
 	storedToday := compare.ByLabels(v.Stored)
 	absences := map[uint64]*compare.Absence{} // by today's labels

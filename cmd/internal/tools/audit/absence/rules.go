@@ -18,7 +18,9 @@ func (g *gapRecord) judgeFamily(f family) []compare.Verdict {
 	return verdicts
 }
 
-// judge returns the verdict of the first rule that applies.
+// judge returns the verdict of the first rule that applies to an absent series: send its samples for the gap, withhold
+// them, or zero if the gap says nothing about it. bySides is the result of reasonBySides for r, and whole describes the
+// family of r.
 func (g *gapRecord) judge(r *record, bySides compare.Reason, whole *summary) compare.Verdict {
 	if whole.isSkippedByRestart && g.mayBeSkippedByRestart(r) {
 		return compare.Verdict{Period: g.withRestart(), Kind: compare.Missing, Reason: compare.SkippedByRestart}
@@ -68,6 +70,7 @@ func (g *gapRecord) judge(r *record, bySides compare.Reason, whole *summary) com
 	return g.send(bySides)
 }
 
+// send returns a verdict that lets a series be refilled in the loss and its ragged edges.
 func (g *gapRecord) send(reason compare.Reason) compare.Verdict {
 	return compare.Verdict{Period: g.withEdges(), Kind: compare.Missing, Reason: reason}
 }
@@ -88,6 +91,8 @@ type summary struct {
 	isSkippedByRestart bool // all series that a restart may have affected are stored before the loss and after the gap
 }
 
+// summarize judges each series of a family by the sides alone, and collects what the rules need to treat a histogram as
+// a whole.
 func (g *gapRecord) summarize(f family) summary {
 	s := summary{bySides: make([]compare.Reason, len(f))}
 	for i, r := range f {
@@ -107,7 +112,9 @@ func (g *gapRecord) summarize(f family) summary {
 	return s
 }
 
-// reasonBySides returns what the sides alone show of a series. It is empty if they do not judge it.
+// reasonBySides returns what the sides alone show of a series. It is empty if they do not judge it. StoredBesideGap
+// means that nothing speaks against sending the series. The other reasons say that a filter drops it or may drop it,
+// that its histogram is stored with other buckets, or that the gap has no side.
 func (g *gapRecord) reasonBySides(r *record, f family) compare.Reason {
 	if !r.isJudgedBySides {
 		return ""
@@ -158,10 +165,13 @@ func (g *gapRecord) hasStoppedEarly(r *record, bySides compare.Reason, whole *su
 	return isFilter(bySides) && g.beginsBeforeEnd(r) && (r.isResumed || r.isBucketResumed && whole.wouldSendSome)
 }
 
+// beginsBeforeEnd reports whether the samples that r lacks begin before the gap ends, and not only on the side after
+// it.
 func (g *gapRecord) beginsBeforeEnd(r *record) bool { return r.Lacking.From < g.gap.To }
 
 // mayBeSkippedByRestart reports whether a delayed series is judged by the sides, or is missing timestamps between the
-// end of its loss and the end of the gap.
+// end of its loss and the end of the gap. A server that restarted at the end of the gap has not sent those timestamps,
+// because they are older than its start.
 func (g *gapRecord) mayBeSkippedByRestart(r *record) bool {
 	afterLoss := compare.Period{From: g.timestamps().To, To: g.gap.To}
 	return g.isDelayed() && (r.isJudgedBySides || r.Lacking.Overlaps(afterLoss))

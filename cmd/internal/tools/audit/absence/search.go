@@ -44,7 +44,8 @@ func (s *search) known() relabellings {
 	return s.found
 }
 
-// run looks for the substitutes of a view's absences. After an error, nothing may be concluded from its result.
+// run looks for the substitutes of a view's absences. After an error, nothing may be concluded from its result. It adds
+// the label changes that it finds to s.found, and marks the absences as tried, so that later views skip them.
 func (s *search) run(ctx context.Context, absences []compare.Absence, seen compare.Period) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -127,8 +128,8 @@ func (s *search) searchBeyondView(ctx context.Context, absences []*compare.Absen
 // stepReadMax is how much of each step beyond a view is read.
 const stepReadMax = 20 * minute
 
-// follow reads the steps in order until the absences end or substitutes are found. It returns the period over which the
-// absences extend.
+// follow reads the steps, which are periods ever further outside a view, until the absences end or substitutes are
+// found. It returns the period over which the absences extend, and records any label change for all of that period.
 func (s *search) follow(ctx context.Context, absences []*compare.Absence, steps []compare.Period) (compare.Period, error) {
 	whole := spanOfAbsences(absences)
 	for _, period := range steps {
@@ -206,7 +207,8 @@ func seriesOf(absences []*compare.Absence) (list []compare.Series) {
 	return list
 }
 
-// findRelabellings returns the changes of labels that explain absences.
+// findRelabellings returns the changes of labels that explain absences. It groups the candidates of all jobs by their
+// change, so that series whose values identify a substitute also decide for series whose values do not.
 func (s *search) findRelabellings(ctx context.Context, absences []*compare.Absence, seen compare.Period) (relabellings, error) {
 	byChange := map[string][]*candidate{}
 	for _, ofJob := range compare.GroupBy(absences, jobOfAbsence) {

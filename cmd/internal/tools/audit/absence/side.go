@@ -76,8 +76,8 @@ func (s *side) findStored(ctx context.Context, absences []*compare.Absence) (map
 	return isStored, err
 }
 
-// compareMetrics records what the side contains of the absences' metrics. If a metric gives no evidence,
-// it checks the whole job.
+// compareMetrics records what the side contains of the absences' metrics. If a metric gives no evidence, it checks the
+// whole job. The results are cached in the side, for leavesOut and isPartlyFiltered.
 func (s *side) compareMetrics(ctx context.Context, absences []*compare.Absence) error {
 	unknown := slices.DeleteFunc(slices.Clone(absences), func(a *compare.Absence) bool { return s.metricOf(a) != nil })
 	for _, ofJob := range compare.GroupBy(unknown, jobOfAbsence) {
@@ -156,6 +156,8 @@ func (s *side) surveyMetrics(ctx context.Context, absences []*compare.Absence) e
 	return nil
 }
 
+// compareBatch checks which of a server's series are stored on this side. It marks the others as missing, and adds to
+// found, per metric, whether any series is stored and for how long the missing ones were scraped.
 func (s *side) compareBatch(ctx context.Context, batch []compare.Series, found map[string]*metricOnSide) error {
 	stored, err := queryLast(ctx, s.reader, s.Period, batch)
 	if err != nil {
@@ -174,6 +176,7 @@ func (s *side) compareBatch(ctx context.Context, batch []compare.Series, found m
 	return nil
 }
 
+// scan visits the matching series, within the side's period, of the servers whose scrapes are stored there.
 func (s *side) scan(ctx context.Context, visit func(compare.Series), matchers ...*labels.Matcher) error {
 	for _, server := range s.current {
 		if err := s.reader.Scan(ctx, server, s.Period, matchers, visit); err != nil {

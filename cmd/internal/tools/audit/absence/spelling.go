@@ -20,7 +20,8 @@ var boundLabels = []string{model.BucketLabel, model.QuantileLabel}
 // the bound explains it.
 //
 // Suppose a shard of server a is stuck and loses some buckets, and then the disk of a is emptied. The buckets on server
-// b come from other scrapes, and cannot complete the histogram. The hole remains, as it does for a respelled bucket.
+// b come from other scrapes, and cannot complete the histogram. The hole remains, as it does for a respelled bucket. It
+// changes only findings with IsOfUnread, whose stored scrapes came from a server that can no longer be read.
 func reviseBucketsOfUnread(ctx context.Context, reader Reader, findings []compare.Finding) error {
 	var buckets []compare.Series
 	var span compare.Period
@@ -72,10 +73,12 @@ func querySpellings(
 	return found, nil
 }
 
+// has reports whether the bucket is stored with exactly its own spelling of the bound.
 func (s spellings) has(bucket *compare.Series) bool {
 	return slices.Contains(s[hashInAnySpelling(bucket.Labels)], bucket.Labels.Hash())
 }
 
+// hasOther reports whether the bucket is stored with another spelling of its bound, such as le="1" for le="1.0".
 func (s spellings) hasOther(bucket *compare.Series) bool {
 	isOther := func(stored uint64) bool { return stored != bucket.Labels.Hash() }
 	return slices.ContainsFunc(s[hashInAnySpelling(bucket.Labels)], isOther)

@@ -32,7 +32,8 @@ func newSurvey(reader Reader, facts *Facts, jobs *jobIndex, gaps *Gaps) *survey 
 	}
 }
 
-// examine returns the records of the absences that a loss may concern.
+// examine reads everything that the rules need to judge the absences that a loss may concern. It returns the record of
+// the gap, and those of the absences, grouped by family.
 func (s *survey) examine(ctx context.Context, l loss, absences []*compare.Absence) (*gapRecord, []family, error) {
 	g := &gapRecord{
 		loss: l, isUnattended: s.gaps.IsUnattended,
@@ -83,7 +84,8 @@ func histogramOrSeries(a *compare.Absence) uint64 {
 	return cmp.Or(a.Series.Histogram(), a.Series.Labels.Hash())
 }
 
-// readSides records what the sides show of each family with a doubtful series.
+// readSides records what the sides show of each family with a doubtful series. If the gap has no side and the run is
+// not about a specific gap, it leaves the records to the rules that apply outside gaps.
 func (s *survey) readSides(ctx context.Context, g *gapRecord, families []family) error {
 	var records []*record
 	for _, f := range families {
@@ -139,7 +141,9 @@ func (s *survey) readFilters(ctx context.Context, g *gapRecord, sides []*side, r
 	return err
 }
 
-// readResumed records which of the series that seem filtered resume with the end of the gap.
+// readResumed records which of the series that seem filtered resume with the end of the gap. These may have been
+// stopped early by a stuck shard instead. For a bucket that does not resume, in a histogram that would be sent in part,
+// it also checks the same bucket of the job's other targets.
 func (s *survey) readResumed(ctx context.Context, g *gapRecord, families []family) error {
 	var filtered, buckets []*record
 	for _, f := range families {
@@ -170,6 +174,8 @@ func (s *survey) readResumed(ctx context.Context, g *gapRecord, families []famil
 }
 
 // readRestart records whether delayed series are stored before their loss, and with the first timestamps after the gap.
+// If both are true, the series is wanted, and a restart of its server explains the timestamps that are missing in
+// between.
 func (s *survey) readRestart(ctx context.Context, g *gapRecord, families []family) error {
 	records := slices.DeleteFunc(slices.Concat(families...), func(r *record) bool { return !g.mayBeSkippedByRestart(r) })
 	if len(records) == 0 {

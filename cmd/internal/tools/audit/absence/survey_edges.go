@@ -12,7 +12,7 @@ import (
 )
 
 // doubtfulInView returns the absences that overlap a loss or its sides, unless the view shows their series stored at
-// both edges of the loss.
+// both edges of the loss. Such a series is certainly wanted. For the others, the sides must decide.
 func doubtfulInView(l loss, absences []*compare.Absence) (doubtful []*compare.Absence) {
 	reach, withSides := l.withEdges(), l.timestamps().Widen(sideLength(l.step))
 	for _, a := range absences {
@@ -55,7 +55,8 @@ func (s *survey) findDoubtful(ctx context.Context, l loss, absences []*compare.A
 }
 
 // findResumed returns the absences whose series is stored in the hour before a loss and in the first scrapes after it,
-// each with the time of its last sample before the loss.
+// each with the time of its last sample before the loss. Such a series may have been stopped early by a stuck shard,
+// rather than dropped by a filter.
 func (s *survey) findResumed(ctx context.Context, l loss, absences []*compare.Absence) (map[*compare.Absence]int64, error) {
 	after, err := queryLast(ctx, s.reader, l.firstScrapes(), seriesOf(absences))
 	if err != nil {

@@ -8,7 +8,8 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
 )
 
-// sidesOf returns the sides that a gap has. The caller holds mu.
+// sidesOf returns the sides that a gap has, at most one before and one after it, in that order. It looks in the nearest
+// time that is free of listed gaps, and caches the result. The caller holds mu.
 func (s *survey) sidesOf(ctx context.Context, gap compare.Period, interval int64) ([]*side, error) {
 	sides, isKnown := s.sides[gap]
 	if isKnown {
@@ -73,6 +74,9 @@ func (s *survey) withoutRaggedEdges(p compare.Period, interval int64) compare.Pe
 // hasRecoveredSeries reports whether a series is missing at the end of the side before a gap, and stored on the side
 // after it. It queries a few series of each metric, because the series of a single metric may all end within the gap.
 // The caller holds mu.
+//
+// If so, a shard was stuck or a rule has changed, so the earlier side does not show which series pass the later side's
+// filter.
 func (s *survey) hasRecoveredSeries(ctx context.Context, gap compare.Period) (bool, error) {
 	if hasRecovered, isKnown := s.recoveredSeries[gap]; isKnown {
 		return hasRecovered, nil
@@ -103,7 +107,8 @@ func (s *survey) hasRecoveredSeries(ctx context.Context, gap compare.Period) (bo
 	return len(stored) > 0, nil
 }
 
-// findRespelled returns the doubtful buckets that the sides have only in another spelling.
+// findRespelled returns the doubtful buckets that the sides have only in another spelling. An upgrade to Prometheus 3
+// turns le="1" into le="1.0", and a histogram with both spellings gives wrong quantiles.
 func (s *survey) findRespelled(ctx context.Context, l loss, buckets []*compare.Absence) ([]*compare.Absence, error) {
 	buckets = doubtfulInView(l, buckets)
 	if len(buckets) == 0 {
