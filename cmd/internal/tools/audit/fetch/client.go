@@ -85,6 +85,8 @@ func newClient(ctx context.Context, e Endpoint) (*client, error) {
 	return c, nil
 }
 
+// configure creates the HTTP client, from ConfigFile if there is one. It records the headers that the file sets, so
+// that queries do not add tenant headers of the same names.
 func (c *client) configure(ctx context.Context) (err error) {
 	settings := &promconfig.DefaultHTTPClientConfig
 	var signing *sigv4.SigV4Config
@@ -179,7 +181,9 @@ func (c *client) do(ctx context.Context, r request) (*http.Response, error) {
 	}
 }
 
-// patienceWith returns how long to keep retrying a request that failed with err.
+// patienceWith returns how long to keep retrying a request that failed with err. It returns 0 for nil and for errors
+// that a retry cannot fix. An endpoint that has responded before is probably restarting, and gets a minute. One that
+// never has gets Endpoint.Patience.
 func (c *client) patienceWith(err error) time.Duration {
 	var failed *url.Error
 	var refused *net.OpError
@@ -200,6 +204,8 @@ func (c *client) patienceWith(err error) time.Duration {
 	return 0
 }
 
+// doOnce sends a request without retrying. Any status other than 200 is returned as a *statusError. On success, the
+// caller must close the body.
 func (c *client) doOnce(ctx context.Context, r request) (*http.Response, error) {
 	address := c.base.JoinPath(r.path)
 	query := address.Query()

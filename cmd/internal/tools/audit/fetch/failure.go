@@ -20,8 +20,11 @@ func (f *Failure) Unwrap() error { return f.error }
 // fail returns a Failure with the message of explained and a summary of cause.
 func (c *client) fail(cause, explained error) error { return c.failAs(kindOf(cause), explained) }
 
+// failAs wraps err in a Failure whose summary is the endpoint's host followed by kind.
 func (c *client) failAs(kind string, err error) error { return &Failure{err, c.base.Host + " " + kind} }
 
+// kindOf describes an error for Failure.Summary. It uses only fixed phrases and the status code, because the summary is
+// shown on the web port, and the text of an error may contain a secret.
 func kindOf(err error) string {
 	var refused *statusError
 	var certificate *tls.CertificateVerificationError

@@ -16,7 +16,8 @@ var (
 	timeoutText = regexp.MustCompile(`(?i)timed out|timeout|deadline`)
 )
 
-// IsLimit reports whether a storage has refused a query that it might answer in parts.
+// IsLimit reports whether a storage has refused a query that it might answer in parts. Storages have no common status
+// for that, so it mostly goes by the text of the response.
 func IsLimit(err error) bool {
 	var refused *statusError
 	if !errors.As(err, &refused) {
@@ -43,8 +44,11 @@ func (b *bound) isExceededBy(size int64) bool {
 	return limit > 0 && size > limit
 }
 
+// recordRefusal lowers the bound to half the size of a query that the storage has refused.
 func (b *bound) recordRefusal(size int64) { b.size.Store((size + 1) / 2) }
 
+// recordSuccess raises the bound by an eighth after a query of at least half the bound. Smaller queries say nothing
+// about the limit.
 func (b *bound) recordSuccess(size int64) {
 	if limit := b.size.Load(); limit > 0 && 2*size >= limit {
 		b.size.Store(limit + limit/8 + 1)
@@ -54,7 +58,9 @@ func (b *bound) recordSuccess(size int64) {
 // lengthMin is the period, in milliseconds, below which a query is not divided.
 const lengthMin = 5 * 60 * 1000
 
-// divide runs a query, split into as many parts as the storage's limits require, and adds the results to found.
+// divide runs a query, split into as many parts as the storage's limits require, and adds the results to found. It
+// halves a refused query by series, or by time if it has one series or the error is about the time range. It remembers
+// the refused size, so that later queries are divided before they are sent.
 func (s *Storage) divide(ctx context.Context, q Query, found *collection) error {
 	count, length := int64(len(q.Series)), q.Period.Length()
 	switch {

@@ -28,6 +28,8 @@ type matrix struct {
 
 var errCutOff = errors.New("the response is cut off or damaged")
 
+// decodeMatrix returns the series in the response to q. A truncated or partial response is an error, because the
+// samples that it lacks would look like holes in the storage.
 func decodeMatrix(body io.Reader, q Query) ([]compare.Series, error) {
 	m := &matrix{Decoder: json.NewDecoder(body), query: q}
 	err := m.readObject(m.readField)
@@ -102,6 +104,8 @@ func (m *matrix) readAll(opening json.Delim, readElement func() error) error {
 	return err
 }
 
+// readSeries decodes one series of the result, and adds it to m.list unless the query's Name or Keep rejects it, or it
+// has no sample in the period. A native histogram is represented by its count.
 func (m *matrix) readSeries() error {
 	var element struct {
 		Metric     map[string]string

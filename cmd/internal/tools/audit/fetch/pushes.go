@@ -20,6 +20,8 @@ func (s *Server) ReadRules(ctx context.Context) error {
 	return s.fail(err, s.explain(err))
 }
 
+// readRules sets s.recorded to the names of the recording rules, if the server accepts pushed samples and does not
+// federate. A series without a target then counts as pushed unless a rule records it. Otherwise s.recorded stays nil.
 func (s *Server) readRules(ctx context.Context) error {
 	// Federated series have labels and timestamps of their own, just as pushed ones do.
 	if slices.ContainsFunc(s.Config.Scrapes, func(c scrapeConfig) bool { return strings.HasSuffix(c.Path, "/federate") }) {
@@ -43,6 +45,7 @@ func (s *Server) readRules(ctx context.Context) error {
 	return nil
 }
 
+// hasReceiver reports whether a server's flags let it accept pushed samples, by remote write or OTLP.
 func hasReceiver(flags map[string]string) bool {
 	if strings.Contains(flags["enable-feature"], "-write-receiver") { // as Prometheus 2 turns on either of them
 		return true

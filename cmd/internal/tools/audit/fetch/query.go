@@ -42,6 +42,7 @@ type Query struct {
 	Keep func(compare.Series) bool
 }
 
+// expression returns the PromQL of the query, to be evaluated at the end of its period. only holds additional matchers.
 func (q *Query) expression(only []*labels.Matcher) string {
 	matchers := append(MatchersOf(q.Series, q.IsNarrow), only...)
 	for _, name := range q.Without {

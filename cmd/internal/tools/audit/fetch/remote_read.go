@@ -76,6 +76,8 @@ func (s *Server) Read(ctx context.Context, r Read) ([]compare.Series, error) {
 	return list, err
 }
 
+// readOnce makes one streamed remote read. It returns an error that wraps errDamaged if the stream cannot be decoded,
+// and ErrTooMuch, with the series so far, if they exceed r.WeightMax.
 func (s *Server) readOnce(ctx context.Context, r Read) ([]compare.Series, error) {
 	body, err := r.encode()
 	if err != nil {
@@ -118,7 +120,8 @@ func (r *Read) encode() ([]byte, error) {
 	return snappy.Encode(nil, body), err
 }
 
-// decode reads frames to the end of the stream. A series may continue in the next frame.
+// decode reads frames to the end of the stream. A series may continue in the next frame. It skips the series that
+// r.Name or r.Keep rejects, and stops with ErrTooMuch once the others exceed r.WeightMax.
 func (r *Read) decode(stream *bufio.Reader) ([]compare.Series, error) {
 	var (
 		list     []compare.Series
@@ -203,6 +206,7 @@ func (r *Read) finish(s *compare.Series) bool {
 // chunkReader reuses its iterator from one chunk to the next.
 type chunkReader struct{ iterator chunkenc.Iterator }
 
+// add decodes chunks, and appends their samples within the read's period to series.
 func (c *chunkReader) add(r *Read, series *compare.Series, encoded []prompb.Chunk) error {
 	chunks := make([]chunkenc.Chunk, len(encoded))
 	count := 0
@@ -235,6 +239,7 @@ func (c *chunkReader) add(r *Read, series *compare.Series, encoded []prompb.Chun
 	return nil
 }
 
+// addSample appends s to the series. NaNs, which include stale markers, are kept apart because they are not compared.
 func addSample(series *compare.Series, s compare.Sample) {
 	if math.IsNaN(s.V) {
 		series.NaNs = append(series.NaNs, s)
@@ -243,6 +248,9 @@ func addSample(series *compare.Series, s compare.Sample) {
 	}
 }
 
+// addHistogram adds the native histogram at the iterator to series: its count as the sample to compare, and its
+// encoding for a refill. It skips histograms that r excludes, and passes the series to r.OnCustomBuckets if custom
+// buckets are the reason.
 func (c *chunkReader) addHistogram(r *Read, series *compare.Series, kind chunkenc.ValueType) error {
 	if !r.Histograms && r.CustomBuckets || !r.Period.Has(c.iterator.AtT()) {
 		return nil

@@ -62,7 +62,8 @@ type Headers struct {
 // Hidden is the placeholder that a program shows instead of a secret.
 const Hidden = "<secret>"
 
-// Header returns the value of a header. The name is case-insensitive.
+// Header returns the value of a header. The name is case-insensitive. It returns Hidden if the value comes from a
+// secret or a file, and "" if the header is not set.
 func (h *Headers) Header(name string) string {
 	for key, value := range h.Plain {
 		if strings.EqualFold(key, name) {
@@ -148,6 +149,7 @@ func (s *Server) LabelValues(ctx context.Context, name string, p compare.Period,
 // agentText matches the errors with which an agent refuses a read and a query.
 var agentText = regexp.MustCompile(`WAL-only storage|Prometheus Agent`)
 
+// explain is client.explain, with a message of its own for a Prometheus in agent mode.
 func (s *Server) explain(err error) error {
 	var refused *statusError
 	if errors.As(err, &refused) && agentText.MatchString(refused.text) {

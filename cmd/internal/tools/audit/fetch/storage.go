@@ -97,6 +97,8 @@ func (s *Storage) Query(ctx context.Context, q Query) ([]compare.Series, error) 
 	return found.list, nil
 }
 
+// queryOnce sends q as one instant query, without dividing it. It asks for uncached, complete and not deduplicated
+// data, because a comparison needs exactly what is stored.
 func (s *Storage) queryOnce(ctx context.Context, q Query) ([]compare.Series, error) {
 	form := url.Values{
 		"query": {q.expression(s.Only)},
@@ -128,6 +130,7 @@ func (s *Storage) queryOnce(ctx context.Context, q Query) ([]compare.Series, err
 	return list, err
 }
 
+// explain is client.explain, with remedies for a missing tenant, a URL without a query API, and a query limit.
 func (s *Storage) explain(err error) error {
 	text := strings.ToLower(err.Error())
 	switch {
