@@ -72,6 +72,8 @@ func (g *Group) findInStorage(ctx context.Context, p compare.Period) error {
 	return nil
 }
 
+// findCopies queries the storage for a few series of a server. It returns each stored series that has all labels of one
+// of them, with the labels that it has in addition. One series may have several copies, as in several tenants.
 func (g *Group) findCopies(ctx context.Context, s *Server, p compare.Period) (copies []storedCopy, err error) {
 	own, err := s.someSeries(ctx, p)
 	if err != nil {
@@ -128,7 +130,8 @@ func (g *Group) ownCopies(copies []storedCopy, hasSidecars bool) ([]storedCopy, 
 	return written, only
 }
 
-// thanosTenantAmong returns the tenant in which Thanos has the group's samples.
+// thanosTenantAmong returns the tenant in which Thanos has the group's samples. That is the queried tenant, unless none
+// is named or Thanos has evidently ignored its header. Thanos has then used its default tenant.
 func (g *Group) thanosTenantAmong(copies []storedCopy) string {
 	has := map[string]bool{}
 	for _, c := range copies {
@@ -166,7 +169,8 @@ func (g *Group) learnFrom(copies []storedCopy) {
 	g.StoredIn.From += g.StoredIn.Length() / 4 // if the labels have just changed, the old ones have ended by then
 }
 
-// someSeries returns a few series that the server sends, preferably `up`.
+// someSeries returns a few series that the server sends, preferably `up`. If it sends no `up`, they come from the first
+// instance that has any. They serve to look for the group in the storage.
 func (s *Server) someSeries(ctx context.Context, p compare.Period) ([]compare.Series, error) {
 	list, err := s.Read(ctx, s.NewRead(p, fetch.IsUp))
 	if err == nil && len(list) == 0 {

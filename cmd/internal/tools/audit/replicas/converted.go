@@ -36,6 +36,7 @@ func (c *convertedMetrics) list() []string {
 }
 
 // ConvertedHistograms returns the sorted names of the metrics that reads have skipped because a server converts them.
+// With convert_nhcb_to_classic, the storage has classic series that no server has, so they cannot be compared.
 func (g *Group) ConvertedHistograms() (names []string) {
 	for _, s := range g.Servers {
 		names = append(names, s.converted.list()...)

@@ -14,7 +14,8 @@ import (
 )
 
 // MeasureDelays finds the metrics whose timestamps consistently lag behind their scrapes. A database does not record
-// when a sample was scraped, so only the newest samples reveal the lag.
+// when a sample was scraped, so only the newest samples reveal the lag. A metric gets the shortest delay that any
+// server shows.
 func (g *Group) MeasureDelays(ctx context.Context) error {
 	least := map[compare.JobMetric]compare.Delay{}
 	for server := range g.Servers {
@@ -38,6 +39,8 @@ type delayMeter struct {
 	least  map[compare.JobMetric]compare.Delay // of all servers: one that has restarted may lack a stale marker
 }
 
+// measure measures the delays of all jobs that the server has had in the hour before its last scrape, into m.least. It
+// does nothing if the server has no successful scrape.
 func (m *delayMeter) measure(ctx context.Context) error {
 	s := m.group.Servers[m.server]
 	if s.scrapedAt == 0 {
@@ -55,6 +58,7 @@ func (m *delayMeter) measure(ctx context.Context) error {
 	return nil
 }
 
+// since returns the period from t to the time at which the group was located, which is the present for this run.
 func (m *delayMeter) since(t int64) compare.Period {
 	return compare.Period{From: t, To: m.group.LocatedAt + 1}
 }
@@ -115,7 +119,9 @@ func (m *delayMeter) readNewest(
 	})
 }
 
-// delayOf returns the delay of a series, given the time of its job's last scrape.
+// delayOf returns the delay of a series, given the time of its job's last scrape. It is zero unless the newest sample
+// is clearly older than that scrape, and the series shows no sign of having ended. hasUp is false if the job has no
+// `up`, and scrapedAt is then the last scrape of any job.
 func delayOf(s *compare.Series, scrapedAt int64, hasUp bool) compare.Delay {
 	const steadyMin = 3 // samples
 	newest := s.Samples[len(s.Samples)-1].T

@@ -73,7 +73,8 @@ func (g *Group) CommonLabels() (common []labels.Labels) {
 	return common
 }
 
-// findOldest finds the servers' retention, to within a factor of two.
+// findOldest sets g.Oldest to a time before which no server has samples, which bounds all searches into the past. It
+// steps back by doubling distances, so it finds the servers' retention only to within a factor of two.
 func (g *Group) findOldest(ctx context.Context) error {
 	for _, step := range compare.StepsAway(g.options.Now().UnixMilli()-hour, 0) {
 		g.Oldest = step.From
@@ -85,7 +86,8 @@ func (g *Group) findOldest(ctx context.Context) error {
 	return nil
 }
 
-// differingLabels returns the external labels that tell the servers' series apart in the storage.
+// differingLabels returns the external labels that tell the servers' series apart in the storage. The replica labels
+// are not among them, because they are removed on the way.
 func (g *Group) differingLabels() []string {
 	names := map[string]bool{}
 	for _, a := range g.Servers {

@@ -28,7 +28,8 @@ type Server struct {
 }
 
 // SeriesOf computes the labels of a series on its way to the storage. It applies the server's rules, removes the
-// replica label, and applies the destination's rules. read must already include the external labels.
+// replica label, and applies the destination's rules. read must already include the external labels. The result has no
+// samples, and its Labels are empty if a rule drops the series or Options.Ignored selects it.
 func (s *Server) SeriesOf(read labels.Labels) compare.Series {
 	b := labels.NewBuilder(read)
 	for name, value := range s.Config.Global.ExternalLabels {
@@ -79,7 +80,9 @@ func (s *Server) commonLabels() labels.Labels {
 	return b.Del(model.MetricNameLabel).Del(slices.Collect(maps.Keys(s.group.added))...).Labels()
 }
 
-// groupName returns the group to which a node assigns this server.
+// groupName returns the group to which a node assigns this server. If the remote_write entry names a group or a source,
+// that decides. Otherwise the first label pair whose replica label is among the server's external labels does, by the
+// values of its group labels.
 func (s *Server) groupName(of *sources) string {
 	if name := nameIn(s.entry, "group"); name != "" || nameIn(s.entry, "source") != "" {
 		return cmp.Or(name, of.DefaultGroup)
@@ -103,7 +106,9 @@ func (s *Server) groupName(of *sources) string {
 	return of.DefaultGroup
 }
 
-// NewRead returns a read of the series that match, and that no rule drops. The matchers may name external labels.
+// NewRead returns a read of the series that match, and that no rule drops. The matchers may name external labels. The
+// server's database does not have those labels, so such matchers are applied to the response. Native histograms are
+// read only if both the server and the destination send them.
 func (s *Server) NewRead(p compare.Period, matchers ...*labels.Matcher) fetch.Read {
 	isExternal := func(m *labels.Matcher) bool {
 		_, found := s.Config.Global.ExternalLabels[m.Name]
@@ -131,6 +136,7 @@ func (s *Server) NewRead(p compare.Period, matchers ...*labels.Matcher) fetch.Re
 }
 
 // nameOfStored returns the labels of a stored series without those that tell replicas apart, or that the storage adds.
+// The result can be compared with the Labels of a server's series.
 func (g *Group) nameOfStored(stored labels.Labels) labels.Labels {
 	b := labels.NewBuilder(stored).Del(g.replica...)
 	for name, values := range g.added {
@@ -171,7 +177,8 @@ func (s *Server) list(ctx context.Context, p compare.Period, matchers []*labels.
 }
 
 // DropsAll reports whether a rule drops every series of a job's metric. With an allow-list, such metrics make up most
-// of a server's database, and need not be searched.
+// of a server's database, and need not be searched. It evaluates only rules that depend on nothing but the job and the
+// metric name, and returns false if in doubt.
 func (s *Server) DropsAll(job, metric string) bool {
 	isOtherLabel := func(name model.LabelName) bool { return name != model.JobLabel && name != model.MetricNameLabel }
 	b := labels.NewBuilder(s.externalUp()).Set(model.MetricNameLabel, metric)

@@ -68,7 +68,8 @@ type opener struct {
 	groups  []*Group
 }
 
-// addResponding adds the servers that can be read immediately, and returns the others.
+// addResponding adds the servers that can be read immediately, and returns the others. Open waits for those only if the
+// wanted group is still incomplete, so that a server of another group may be down.
 func (op *opener) addResponding(ctx context.Context) (others []fetch.Endpoint) {
 	const timeout = 10 * time.Second
 	for _, endpoint := range op.options.Servers {

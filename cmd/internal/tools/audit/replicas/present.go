@@ -15,6 +15,8 @@ type lastScrape struct {
 	instance string
 }
 
+// findLastScrapes records the newest successful scrape of each job, and of the whole server. It searches back from the
+// present, and stops at the first period that has any `up`, including series that a rule drops.
 func (s *Server) findLastScrapes(ctx context.Context) error {
 	s.lastScrapes = map[string]lastScrape{}
 	for _, step := range compare.StepsAway(s.group.LocatedAt, s.group.Oldest) {

@@ -13,7 +13,8 @@ import (
 )
 
 // ReadSparse reads the series in list from all servers and from the storage. weightMax limits the weight read from each
-// server; 0 means no limit.
+// server; 0 means no limit. It is meant for a few series each of many metrics, and selects them by all their labels.
+// Above the limit it returns fetch.ErrTooMuch.
 func (g *Group) ReadSparse(ctx context.Context, list []compare.Series, p compare.Period, weightMax int) (*compare.View, error) {
 	v := &compare.View{Period: p, Seen: p, Servers: make([][]compare.Series, len(g.Servers)), IsSparse: true}
 	for _, ofJob := range compare.GroupBy(list, jobOfSeries) {
@@ -33,7 +34,8 @@ func (g *Group) ReadSparse(ctx context.Context, list []compare.Series, p compare
 	return v, err
 }
 
-// QueryStored returns the stored samples of the series in list. The labels named in unknown may have any value.
+// QueryStored returns the stored samples of the series in list. The labels named in unknown may have any value. A
+// native histogram is also found if the storage has split it into several series.
 func (g *Group) QueryStored(ctx context.Context, q fetch.Query, list []compare.Series, unknown ...string) ([]compare.Series, error) {
 	parts := [][]compare.Series{list}
 	if q.IsNarrow {
@@ -61,6 +63,8 @@ func (g *Group) QueryStored(ctx context.Context, q fetch.Query, list []compare.S
 	return all, nil
 }
 
+// queryFor returns q, set up to select the series in list and to discard all others that its selector matches. The
+// results lack the replica labels and those that the storage adds. The labels named in unknown may have any value.
 func (g *Group) queryFor(q fetch.Query, list []compare.Series, unknown []string) fetch.Query {
 	wanted := map[uint64]labels.Labels{}
 	for i := range list {

@@ -12,7 +12,8 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// tenantIn returns the tenant from the first header in names that is set.
+// tenantIn returns the tenant from the first header in names that is set. For a VictoriaMetrics cluster, it joins
+// AccountID and ProjectID to ACCOUNT:PROJECT.
 func tenantIn(headers *fetch.Headers, names []string) fetch.Tenant {
 	for _, name := range names {
 		tenant, project := headers.Header(name), headers.Header("ProjectID")
@@ -35,7 +36,8 @@ func (n *Node) tenantOf(entry *fetch.RemoteWrite) fetch.Tenant {
 	return tenantIn(&entry.Headers, n.Sources.TenantHeaders)
 }
 
-// ownTenant returns the tenant to which the destination writes all samples, as during a trial, if there is one.
+// ownTenant returns the tenant that the destination's own headers set for all samples, whatever tenant they arrived
+// with, as when highlander is tried out on a separate tenant. It is zero if there is none.
 func (n *Node) ownTenant() fetch.Tenant {
 	names := []string{n.Destination.TenantHeader, "X-Scope-OrgID", thanosHeader, "AccountID"}
 	return tenantIn(&n.Destination.Headers, append(names, n.Sources.TenantHeaders...))
@@ -53,7 +55,9 @@ type route struct {
 // ID returns the group as the cluster knows it.
 func (r route) ID() fsm.GroupID { return fsm.GroupID{Tenant: r.Tenant, Name: r.Name} }
 
-// routeOf returns the route of a server. flag is the value of --tenant.
+// routeOf returns the route of a server: its group and tenant in the cluster, and the tenant to query. flag is the
+// value of --tenant. It sets Refusal unless it can tell under which tenant a refill's samples reach the queried one. A
+// verify can still run in that case, but a refill must not.
 func (n *Node) routeOf(s *Server, flag string) (route, error) {
 	sent, own := n.tenantOf(s.entry), n.ownTenant()
 	r := route{Tenant: sent.Name, Name: s.groupName(&n.Sources)}
