@@ -28,6 +28,7 @@ type Backlog struct {
 }
 
 // Update reads the status. If the backlog seems to overlap p, it gives the destination a few seconds to make progress.
+// Once an earlier backlog is known to be delivered, PeriodsOf can rule out its time, so there is no need to wait.
 func (b *Backlog) Update(ctx context.Context, p compare.Period) error {
 	const polls = 8
 	for range polls {
@@ -46,6 +47,8 @@ func (b *Backlog) Update(ctx context.Context, p compare.Period) error {
 	return nil
 }
 
+// observe records a status, and advances b.delivered if it can. The backlog of the awaited status has been delivered
+// once the backlog is empty, or its oldest entry arrived after that status was read. doc is then the next one to await.
 func (b *Backlog) observe(doc *api.Document) {
 	b.latest = doc
 	b.latestAt = b.Now()
@@ -66,6 +69,8 @@ func (b *Backlog) observe(doc *api.Document) {
 	b.awaitedAt = b.latestAt
 }
 
+// oldestSample returns the oldest timestamp in the next batch that the destination sends. If the status has none, it
+// returns the time at which the backlog's oldest entry arrived.
 func (b *Backlog) oldestSample() time.Time {
 	backlog := DestinationIn(b.latest, b.Destination).Backlog
 	if backlog.OldestSampleAt.IsZero() {
@@ -74,11 +79,15 @@ func (b *Backlog) oldestSample() time.Time {
 	return backlog.OldestSampleAt
 }
 
+// since returns the endless period from shortly before t. It starts early because a source's other shards may lag
+// behind t.
 func since(t time.Time) compare.Period {
 	return compare.Period{From: t.UnixMilli() - compare.ShardsApart, To: math.MaxInt64}
 }
 
-// PeriodsOf returns the periods of a group whose samples were in transit at the last Update.
+// PeriodsOf returns the periods of a group whose samples were in transit at the last Update. These are the
+// destination's backlog, the part of it that newer samples have overtaken (with newest_first), and the time after the
+// group's newest sample if a source is still sending. A hole in them may still fill without a refill.
 func (b *Backlog) PeriodsOf(tenant, group string) (periods []compare.Period) {
 	d := DestinationIn(b.latest, b.Destination)
 	if d.Backlog.Samples > 0 {

@@ -71,7 +71,8 @@ func (c *Checker) CheckTenants() error {
 	return nil
 }
 
-// prepare finds out how each group appears in the storage. Calls after the first successful one do nothing.
+// prepare finds out how each group appears in the storage. Calls after the first successful one do nothing. It may
+// split a group into several sites, measures the delays, and creates the judge of absences for each group.
 func (c *Checker) prepare(ctx context.Context, p compare.Period) error {
 	if c.judges != nil {
 		return nil
@@ -100,6 +101,8 @@ func (c *Checker) prepare(ctx context.Context, p compare.Period) error {
 	return nil
 }
 
+// newWalk returns a walk over a group that knows the scope's backlog, and passes the scope's gaps to the group's judge.
+// With needsSample, each window also reads a series of each job and metric, even if `up` is complete.
 func (c *Checker) newWalk(g *replicas.Group, scope Scope, needsSample bool) *walk.Walk {
 	o := walk.Options{NeedsSample: needsSample, Reads: c.options.Reads, SliceWeight: c.options.SliceWeight, Now: c.options.Now}
 	if scope.Backlog != nil {
@@ -121,7 +124,8 @@ func (c *Checker) CountServers(id fsm.GroupID) (count int) {
 	return count
 }
 
-// HasOldLabels reports whether any comparison so far has found samples under other labels.
+// HasOldLabels reports whether any comparison so far has found samples under other labels. The labels have then
+// changed, and an automatic refill leaves the decision to an operator.
 func (c *Checker) HasOldLabels() bool {
 	for _, judge := range c.judges {
 		if judge.StoredInstead() != "" {

@@ -8,7 +8,8 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
 )
 
-// GapsOf returns the final gaps that concern a group at a destination.
+// GapsOf returns the final gaps that concern a group at a destination. A gap that is still ongoing has no ID yet, and
+// is left out.
 func GapsOf(gaps []api.Gap, destination, tenant, group string) []api.Gap {
 	return slices.DeleteFunc(slices.Clone(gaps), func(gap api.Gap) bool {
 		return gap.ID == 0 || !gap.Concerns(api.GapChange{Tenant: tenant, Group: group, Destination: destination})
@@ -20,7 +21,8 @@ func PeriodOf(p api.Period) compare.Period {
 	return compare.Period{From: p.From.UnixMilli(), To: p.To.UnixMilli() + 1}
 }
 
-// DescribeGaps converts a group's gaps for package absence. named is the ID of the gap that the run is about, or 0.
+// DescribeGaps converts a group's gaps for package absence. named is the ID of the gap that the run is about, or 0. The
+// missing periods of dismissed gaps become Skipped, and are not refilled. Naming a dismissed gap overrides that.
 func DescribeGaps(gaps []api.Gap, named uint64) absence.Gaps {
 	described := absence.Gaps{NeedsSide: named != 0}
 	var requested []compare.Period

@@ -21,7 +21,8 @@ const (
 	pauseChecksMax = 16
 )
 
-// checkTime returns the time by which a series must have ended, whichever server's stale marker is stored.
+// checkTime returns the time by which a series must have ended, whichever server's stale marker is stored. It is
+// rounded up to a multiple of sharedCheck so that series share queries, but is never after the series' next sample.
 func checkTime(e compare.End) int64 { return min(e.Latest-e.Latest%sharedCheck+sharedCheck, e.Until) }
 
 // findLostMarkers returns the stale markers that are missing from the storage: a query after the marker
@@ -68,7 +69,8 @@ func withoutEndedEarly(ctx context.Context, storage storedReader, pauses []compa
 	return rest, nil
 }
 
-// findShown returns the ends whose series an instant query returns just before a time.
+// findShown returns the ends whose series an instant query returns just before a time. Their stale markers are not
+// stored up to that time.
 func findShown(ctx context.Context, storage storedReader, ends []compare.End, before int64) ([]compare.End, error) {
 	list := make([]compare.Series, len(ends))
 	for i, end := range ends {

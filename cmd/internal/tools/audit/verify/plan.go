@@ -30,7 +30,9 @@ type Plan struct {
 	expectedStored int64
 }
 
-// FindLossStart returns how far back the losses of the gaps in p may extend. Call it after comparing p.
+// FindLossStart returns how far back the losses of the gaps in p may extend. Call it after comparing p. A loss begins
+// before its gap if a stuck shard stopped a series early, or if timestamps lag behind their scrapes. gapsOf returns the
+// missing periods of a group's gaps.
 func (c *Checker) FindLossStart(p compare.Period, gapsOf func(tenant, group string) []compare.Period) int64 {
 	start := p.From
 	for _, g := range c.groups {
@@ -43,7 +45,8 @@ func (c *Checker) FindLossStart(p compare.Period, gapsOf func(tenant, group stri
 }
 
 // Plan returns a plan for each group that has missing samples in report, or gaps. The report must come from this
-// checker, and the gaps must overlap scope.
+// checker, and the gaps must overlap scope. A plan covers these periods with a margin, and for a gap also the earlier
+// timestamps that delayed series have lost in it.
 func (c *Checker) Plan(report *Report, scope compare.Period, gapsOf func(tenant, group string) []compare.Period) []*Plan {
 	var plans []*Plan
 	for i, g := range c.groups {
@@ -94,7 +97,8 @@ func SpanOf(plans []*Plan) compare.Period {
 }
 
 // Closed returns the periods that are no longer missing according to after, a report made after Refill. They stay at
-// least distance away from anything that is still missing.
+// least distance away from anything that is still missing. Only time in which a server has scraped, and for which the
+// refill has left nothing unsent, can be closed.
 func (p *Plan) Closed(after *Report, distance int64) []compare.Period {
 	var missing []compare.Period
 	for _, part := range slices.Concat(p.unsent, after.missingPeriods(p.Tenant, p.Group)) {
@@ -117,6 +121,8 @@ func (c *Checker) EstimateAll(ctx context.Context, plans []*Plan) (total int, er
 	return total, nil
 }
 
+// recordScraped adds the parts of a window in which a server has scraped to the plan. Only these can be closed later,
+// because for any other time the servers cannot show what the storage should have.
 func (p *Plan) recordScraped(w *walk.Window) {
 	for _, scraped := range w.Site.Scraped() {
 		if scraped = compare.Clip(scraped, w.Period); scraped.From < scraped.To {

@@ -8,7 +8,8 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Record adds the report's observations to the run that is sent to the cluster.
+// Record adds the report's observations to the run that is sent to the cluster. The cluster derives the verified time
+// range and the open findings from these runs.
 func (r *Report) Record(run *proof.Run) {
 	findings, _ := r.Span(compare.Faults...)
 	run.Result = r.Result
@@ -22,7 +23,8 @@ func (r *Report) Record(run *proof.Run) {
 	}
 }
 
-// LeavesOut reports whether some series count as left out of a gap on purpose.
+// LeavesOut reports whether some series count as left out of a gap on purpose. These series are also missing next to
+// the gap, so a filter seems to have dropped them.
 func (r *Report) LeavesOut() bool {
 	return slices.ContainsFunc(r.Groups, func(g *GroupReport) bool {
 		return slices.ContainsFunc(g.Differences, func(d Finding) bool { return d.Kind == compare.LeftOut })
@@ -34,7 +36,9 @@ func (r *Report) SkipsHistograms() bool {
 	return slices.ContainsFunc(r.Groups, func(g *GroupReport) bool { return len(g.ConvertedHistograms) > 0 })
 }
 
-// seen returns the group's observations for the cluster. It must be called before periods are merged for display.
+// seen returns the group's observations for the cluster: the periods in which the servers have scraped, and those with
+// findings. It sorts the findings into those still in a backlog, those in dismissed gaps, those that the sources may
+// not have sent yet, and the rest. It must be called before periods are merged for display.
 func (t *tally) seen(scope Scope) proof.Group {
 	g := t.group
 	seen := proof.Group{ID: g.ID(), IsSample: !t.checked.IsEverySeries, Delay: g.Delay, SettledTo: g.LocatedAt - g.Delay}
@@ -71,7 +75,8 @@ func (t *tally) seen(scope Scope) proof.Group {
 }
 
 // splitAt splits the period into the part that the sources must have sent, given that they have sent up to sentTo, and
-// the part that they may not have. Either may be empty. A sentTo of 0 means unknown.
+// the part that they may not have. Either may be empty. A sentTo of 0 means unknown. The cut lies before sentTo by a
+// margin, and by the longest delay of the period's series.
 func (p *period) splitAt(sentTo int64) (sent, unsent []fsm.Period) {
 	cut := sentTo - p.delay - RefillMargin
 	switch {

@@ -98,6 +98,9 @@ func (f *filler) fillWindow(ctx context.Context, w *walk.Window, progress func(f
 	return f.sendFills(ctx, f.ups)
 }
 
+// use handles the result of one slice, and may be called concurrently. It records what is not sent and how many samples
+// the storage should have afterwards, and sends the fills and the lost stale markers. It keeps the fills of `up` back
+// for fillWindow.
 func (f *filler) use(ctx context.Context, result compare.Result) error {
 	markers, err := findLostMarkers(ctx, f.plan.group, result.Ends)
 	if err != nil {
@@ -119,6 +122,8 @@ func (f *filler) use(ctx context.Context, result compare.Result) error {
 	return f.sendFills(ctx, others)
 }
 
+// recordUnsent counts the samples that are not sent, by reason. It adds the periods that keep a gap open to the plan,
+// so that they are not closed. Missing samples are sent, and so are not among those. The caller must hold mu.
 func (f *filler) recordUnsent(findings []compare.Finding) {
 	for _, finding := range findings {
 		f.done.NotSent.add(finding)
@@ -145,6 +150,8 @@ func (f *filler) recordUnsent(findings []compare.Finding) {
 // bodyBytes is the size, before compression, at which a body is sent.
 const bodyBytes = 1 << 20
 
+// sendFills sends fills to the cluster in bodies of about bodyBytes, and counts their samples. It first tells the judge
+// of absences, so that the run does not take its own samples as evidence of what was stored.
 func (f *filler) sendFills(ctx context.Context, fills []compare.Fill) error {
 	f.judge.RecordRefill(fills)
 	var b body

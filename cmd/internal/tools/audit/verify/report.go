@@ -84,6 +84,8 @@ type Finding struct {
 
 func timeOf(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 
+// judge returns the overall result: Complete without faults, Waiting if all faults are samples in transit, and
+// otherwise Findings.
 func (r *Report) judge() string {
 	result := Complete
 	for _, g := range r.Groups {
@@ -112,7 +114,8 @@ func ResultOf(kind compare.Kind) string {
 	return Findings
 }
 
-// keepsGapOpen reports whether a finding of this kind keeps a gap open.
+// keepsGapOpen reports whether a finding of this kind keeps a gap open. These are the kinds for which samples that may
+// belong in the storage are not there.
 func keepsGapOpen(kind compare.Kind) bool {
 	return slices.Contains([]compare.Kind{compare.Missing, compare.Waiting, compare.Absent, compare.MissingUnderOtherLabels}, kind)
 }

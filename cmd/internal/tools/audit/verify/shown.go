@@ -11,6 +11,8 @@ import (
 // ShowsAllSent reports whether the storage returns every sample that Refill has sent. It reads all series of the plans
 // again, and compares the number of stored samples with the earlier number plus the samples sent. This works only if
 // nothing else has written to those periods in the meantime.
+//
+// If the storage has confirmed samples that it does not return, another attempt would send them twice.
 func (c *Checker) ShowsAllSent(ctx context.Context, scope Scope, plans []*Plan) (bool, error) {
 	for _, plan := range plans {
 		var stored atomic.Int64

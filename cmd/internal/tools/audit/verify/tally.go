@@ -62,7 +62,8 @@ func newTally(g *replicas.Group, w *walk.Walk, countsUps bool) *tally {
 	}
 }
 
-// recordServers records which servers have scraped in a window, and when.
+// recordServers records which servers have scraped in a window, and when. The report names the servers without any
+// scrape, and only time with scrapes counts as verified.
 func (t *tally) recordServers(w *walk.Window) {
 	t.scrapedIn = append(t.scrapedIn, w.Site.Scraped()...)
 	for server, list := range w.Ups {
@@ -116,6 +117,9 @@ func (t *tally) estimateMissing() (total int) {
 	return total
 }
 
+// addFindings adds findings to the periods of their kinds, and counts the missing samples per job for the estimate. It
+// ignores duplicates and false resets if the storage keeps every replica, where they are normal. The caller must hold
+// mu.
 func (t *tally) addFindings(findings []compare.Finding) {
 	for _, f := range findings {
 		if t.group.KeepsReplicas && (f.Kind == compare.Twice || f.Kind == compare.FalseReset) {
@@ -142,6 +146,7 @@ func (t *tally) addFindings(findings []compare.Finding) {
 }
 
 // periodFor returns the period in which to count a finding. It extends one that is at most a minute away, or adds one.
+// To bound memory, it first merges the two nearest periods if the kind has too many.
 func (t *tally) periodFor(f compare.Finding) *period {
 	list := t.periods[f.Kind]
 	near := f.Period.Widen(minute)
@@ -181,6 +186,8 @@ func mergeWithNext(list []*period, i int) []*period {
 	return slices.Delete(list, i+1, i+2)
 }
 
+// mergeNearest merges the two periods that are closest to each other until at most limit are left. list must be sorted
+// by time.
 func mergeNearest(list []*period, limit int) []*period {
 	for len(list) > limit {
 		nearest := 0

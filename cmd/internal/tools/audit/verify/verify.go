@@ -28,6 +28,9 @@ func (c *Checker) VerifyAll(ctx context.Context, scope Scope) (*Report, error) {
 	return c.verify(ctx, scope, [][]*labels.Matcher{{fetch.HasName}})
 }
 
+// verify compares each group with the storage, window by window, and builds the report. It checks all series that match
+// selectors. Without selectors it checks all series of a small site, and otherwise every `up` and a series of each job
+// and metric.
 func (c *Checker) verify(ctx context.Context, scope Scope, selectors [][]*labels.Matcher) (*Report, error) {
 	if err := c.prepare(ctx, scope.Period); err != nil {
 		return nil, err
@@ -78,7 +81,9 @@ func DescribeFailure(step string, err error) string {
 	return "it stopped while " + step
 }
 
-// explainEmpty returns an error if the servers or the storage had nothing to compare.
+// explainEmpty returns an error if the servers or the storage had nothing to compare. A storage without any series of
+// the group usually means a wrong URL, tenant or label, so the error says what to check, instead of reporting every
+// sample as missing.
 func (c *Checker) explainEmpty(g *replicas.Group, t *tally) error {
 	switch {
 	case t.checked.UpSamples+t.checked.OtherSamples == 0 && len(c.options.Selectors) > 0:
@@ -119,6 +124,7 @@ func newMeter(scope Scope, total int64) *meter {
 	return &meter{report: scope.Progress, total: total}
 }
 
+// within returns a callback that converts the finished fraction of p, the period in progress, into overall progress.
 func (m *meter) within(p compare.Period) func(float64) {
 	return func(part float64) { m.report((float64(m.done) + part*float64(p.Length())) / float64(m.total)) }
 }
