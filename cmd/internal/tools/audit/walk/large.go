@@ -16,7 +16,8 @@ import (
 // compareLargeInstance compares an instance that is too large for a slice, such as kube-state-metrics, in parts.
 //
 // A single counter that would decrease rules out a standby's whole scrape. So if a standby's scrapes are needed, all
-// parts are compared once before any result is used.
+// parts are compared once before any result is used. That first pass only collects the withheld scrapes, which then
+// apply to all parts.
 func (w *Window) compareLargeInstance(ctx context.Context, s slice, use UseResult) error {
 	parts, err := w.divide(ctx, s, model.MetricNameLabel)
 	if err != nil {
@@ -86,7 +87,8 @@ func (w *Window) divide(ctx context.Context, s slice, label string) (parts [][]*
 	return parts, nil
 }
 
-// divideByAnyLabel divides by the label that has the most values. The series of a histogram stay together.
+// divideByAnyLabel divides by the label that has the most values. The series of a histogram stay together. It returns s
+// as a single part, however large, if no label can divide it.
 func (w *Window) divideByAnyLabel(ctx context.Context, s slice) ([][]*labels.Matcher, error) {
 	const examplesMax = 2000
 	var examples []labels.Labels
@@ -135,13 +137,16 @@ func (w *Window) countSeries(ctx context.Context, s slice, label string) (map[st
 	return most, err
 }
 
+// listSlice visits the series of a slice without their samples. It waits until fewer than Options.Reads reads are
+// running.
 func (w *Window) listSlice(ctx context.Context, s slice, visit func(server int, series *compare.Series)) error {
 	w.reading <- struct{}{}
 	defer func() { <-w.reading }()
 	return w.group.List(ctx, s.period, s.matchers(), visit)
 }
 
-// seriesPerSlice returns how many series of an instance fit into a slice.
+// seriesPerSlice returns how many series of an instance fit into a slice. It estimates their samples from the
+// instance's scrape interval, and aims at twice the usual weight of a slice.
 func (w *Window) seriesPerSlice(s slice) int {
 	interval := int64(15 * second) // if it has no `up`
 	for _, up := range slices.Concat(w.Ups...) {

@@ -19,7 +19,8 @@ const (
 	behindFilterMax = 5000
 )
 
-// IsSmall reports whether the site is so small that a run over a period can check all its series.
+// IsSmall reports whether the site is so small that a run over a period can check all its series. It estimates the
+// samples of p at one per series every 15 seconds, and counts at most a day.
 func (w *Window) IsSmall(p compare.Period) bool {
 	series := 0
 	for _, size := range w.sample.sizes {
@@ -30,7 +31,9 @@ func (w *Window) IsSmall(p compare.Period) bool {
 	return int64(series)*length/interval <= int64(slicesForAll*w.size.weight)
 }
 
-// CheckOverview checks every `up` series of the window, and a sample of the other series.
+// CheckOverview checks every `up` series of the window, and a sample of the other series. Where the sample cannot
+// settle a finding, because the samples would come from a standby or the sampled series seems filtered, it compares all
+// series of that instance, for a limited number of instances.
 func (w *Window) CheckOverview(ctx context.Context, use UseResult) error {
 	result, err := w.judge.Decide(ctx, w.overview, w.Site, w.result)
 	if err != nil {

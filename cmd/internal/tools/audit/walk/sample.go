@@ -26,6 +26,7 @@ type jobSize struct {
 	others           int // the series of the metrics that this target lacks
 }
 
+// series estimates the job's series: `up` and perTarget for each target, plus the others.
 func (s jobSize) series() int { return s.targets*(1+s.perTarget) + s.others }
 
 // chooseSample returns the sample for a window. It reuses the series of the previous window as long as they exist, so
@@ -126,7 +127,7 @@ func (c *cover) readUncovered(ctx context.Context, s *replicas.Server, matchers 
 }
 
 // read offers each series of a read to the cover. It holds one series at a time, and decodes only the series of
-// uncovered metrics.
+// uncovered metrics. It returns the number of series in the response, which serves to estimate the job's size.
 func (c *cover) read(ctx context.Context, s *replicas.Server, read fetch.Read) (seen int, err error) {
 	name := read.Name
 	read.Name = func(set labels.Labels) (compare.Series, bool) {
@@ -144,7 +145,8 @@ func (c *cover) read(ctx context.Context, s *replicas.Server, read fetch.Read) (
 	return seen, err
 }
 
-// offer chooses a series if it has a sample at a time for which its metric is not yet covered.
+// offer chooses a series if it has a sample at a time for which its metric is not yet covered. The times at which the
+// series has samples then count as covered.
 func (c *cover) offer(series *compare.Series) {
 	metric := series.Metric()
 	hasSample := func(p compare.Period) bool { return len(compare.Within(series.Samples, p)) > 0 }

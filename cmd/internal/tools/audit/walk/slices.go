@@ -28,14 +28,18 @@ type sliceSize struct {
 	instances int
 }
 
+// weightMax returns the weight at which the read of a slice is aborted, so that the slice can be divided.
 func (s *sliceSize) weightMax() int { return s.weight * 5 / 2 }
 
+// get returns how many instances the next slice should have.
 func (s *sliceSize) get() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return max(s.instances, 1)
 }
 
+// learn sets the number of instances per slice so that the next slice has about the intended weight, given that this
+// many instances had this weight. The number grows at most fourfold, because the next instances may be larger.
 func (s *sliceSize) learn(instances, weight int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,6 +83,9 @@ func (w *Window) compareSlice(ctx context.Context, s slice) (compare.Result, err
 	return w.judge.Decide(ctx, v, w.Site, result)
 }
 
+// readSlice reads the series of a slice from each server, and returns them with the weight of the largest server's
+// share. A series that matches several selectors is returned once. Unless the slice is unbounded, it returns
+// fetch.ErrTooMuch if a server has too much. It waits until fewer than Options.Reads reads are running.
 func (w *Window) readSlice(ctx context.Context, s slice, seen compare.Period) (servers [][]compare.Series, weight int, err error) {
 	w.reading <- struct{}{}
 	defer func() { <-w.reading }()
@@ -113,7 +120,8 @@ func (w *Window) readSlice(ctx context.Context, s slice, seen compare.Period) (s
 // UseResult takes the result of a slice.
 type UseResult func(context.Context, compare.Result) error
 
-// compareWhole compares all of a slice, in as many parts as its size needs.
+// compareWhole compares all of a slice, in as many parts as its size needs. It halves the instances of a slice that is
+// too large, and divides a single instance by series. use gets the result of each part.
 func (w *Window) compareWhole(ctx context.Context, s slice, use UseResult) error {
 	result, err := w.compareSlice(ctx, s)
 	if err == nil {

@@ -48,7 +48,8 @@ func New(g *replicas.Group, judge *absence.Judge, o Options) *Walk {
 }
 
 // Windows calls visit for each window of p. Windows are aligned to full hours, or to fractions of an hour if an hour
-// has too many samples.
+// has too many samples. Each window continues the previous one's timeline of current servers, so that a long gap is
+// refilled from one server.
 func (w *Walk) Windows(ctx context.Context, p compare.Period, visit func(*Window) error) error {
 	var earlier *compare.Timeline
 	for from := p.From; from < p.To; {
@@ -86,7 +87,8 @@ func (w *Walk) weightMax() int {
 }
 
 // Extrapolate estimates how many samples of a job, other than `up`, are missing. ups and others are the missing samples
-// found in `up` and in the sampled series.
+// found in `up` and in the sampled series. A missing `up` stands for all series of a target. Otherwise each sampled
+// series stands for the average number of series per metric.
 func (w *Walk) Extrapolate(job string, ups, others int) int {
 	size := w.sample.sizes[job]
 	if ups > 0 { // whole scrapes are missing

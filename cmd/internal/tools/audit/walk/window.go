@@ -43,6 +43,9 @@ func (w *Window) withMargin(p compare.Period, margin int64) compare.Period {
 	return compare.Period{From: p.From - margin, To: max(p.To, min(p.To+margin, w.options.Now().UnixMilli()))}
 }
 
+// read reads the window's overview, compares it, and sets w.Site and w.result. The overview has every `up`, and also
+// the sample if the options ask for it or `up` is not completely stored. earlier is the previous window's timeline, or
+// nil.
 func (w *Window) read(ctx context.Context, earlier *compare.Timeline) error {
 	if err := w.readUps(ctx); err != nil {
 		return err
@@ -75,6 +78,8 @@ func (w *Window) read(ctx context.Context, earlier *compare.Timeline) error {
 	return err
 }
 
+// compareWithSubstitutes adds what is known of the backlog and the storage to a view, and compares it. Series that are
+// stored under earlier labels count as stored. The result has no verdicts on its absences yet.
 func (w *Window) compareWithSubstitutes(ctx context.Context, v *compare.View, site func() *compare.Site) (compare.Result, error) {
 	v.Backlog = w.options.Backlog
 	v.Now = w.group.LocatedAt
@@ -82,6 +87,8 @@ func (w *Window) compareWithSubstitutes(ctx context.Context, v *compare.View, si
 	return w.judge.Compare(ctx, v, site)
 }
 
+// readUps reads every `up` of the window and its margins, from the servers and the storage, and starts the overview
+// with them. It includes the `up` series that a rule drops, because they still show when each target was scraped.
 func (w *Window) readUps(ctx context.Context) error {
 	seen := w.withMargin(w.Period, compare.MarginMax)
 	for _, s := range w.group.Servers {
