@@ -33,6 +33,8 @@ type cluster struct {
 
 func newCluster(o *Options) *cluster { return &cluster{Options: o, run: rand.Text()} }
 
+// call sends a request to the node, and decodes the response into result. While the cluster is temporarily unable to
+// answer, it reports that it is waiting and retries, for up to waitMax.
 func call[Result any](ctx context.Context, c *cluster, request client.Request, result *Result) error {
 	request.Timeout = 2 * client.Timeout
 	wait := c.newWait(c.Tick / 4)
@@ -46,6 +48,8 @@ func call[Result any](ctx context.Context, c *cluster, request client.Request, r
 	return err
 }
 
+// readStatus returns the cluster's status. It fails if the node has no replicated state yet, because the status would
+// then seem to show no backlog.
 func (c *cluster) readStatus(ctx context.Context) (*api.Document, error) {
 	var doc api.Document
 	err := call(ctx, c, client.Request{Path: "/v1/status"}, &doc)
@@ -63,6 +67,8 @@ func post[Command, Result any](ctx context.Context, c *cluster, path string, com
 	return call(ctx, c, client.Request{Path: path, Body: body}, result)
 }
 
+// readDestination returns the state of the destination's late samples. It fails if the cluster cannot accept late
+// samples at present.
 func (c *cluster) readDestination(ctx context.Context) (api.LateDestination, error) {
 	var status api.LateStatus
 	if err := call(ctx, c, client.Request{Path: api.LatePath}, &status); err != nil {
@@ -79,7 +85,8 @@ func (c *cluster) readDestination(ctx context.Context) (api.LateDestination, err
 }
 
 // awaitDelivery waits until all late samples are delivered to the destination. Until then, a comparison would report
-// them as missing again.
+// them as missing again. situation begins the progress message. The wait ends with an error after waitMax without
+// progress, or in an unattended run after failingMax if the destination is paused or failing.
 func (c *cluster) awaitDelivery(ctx context.Context, situation string) error {
 	began := c.Now()
 	wait := c.newWait(c.Tick / 8)
@@ -115,7 +122,9 @@ func (c *cluster) awaitDelivery(ctx context.Context, situation string) error {
 	}
 }
 
-// checkWindow returns an error unless the destination accepts samples of the tenant that are as old as oldest.
+// checkWindow returns an error unless the destination accepts samples of the tenant that are as old as oldest. It
+// checks sample_age_limit, and then has the cluster test the destination. If the destination confirms samples of any
+// age, stored or not, the configured out_of_order_time_window decides.
 func (c *cluster) checkWindow(ctx context.Context, tenant string, oldest time.Time) error {
 	d, err := c.readDestination(ctx)
 	if err != nil {
@@ -145,6 +154,8 @@ func (c *cluster) checkWindow(ctx context.Context, tenant string, oldest time.Ti
 	return nil
 }
 
+// send passes one remote write body to the cluster, as late samples of a group for this destination. Samples that the
+// cluster rejects as invalid are not an error here, but are counted for errRejected. It may be called concurrently.
 func (c *cluster) send(ctx context.Context, tenant, group string, body []byte) error {
 	query := url.Values{"destination": {c.Destination}, "tenant": {tenant}, "group": {group}, "run": {c.run}}
 	query.Set("leased", strconv.FormatBool(c.isLeased))
@@ -167,7 +178,8 @@ func (c *cluster) errRejected() error {
 		text.Printable(c.rejected.Reason))
 }
 
-// countLost returns how many samples the destination has refused or dropped so far.
+// countLost returns how many samples the destination has refused or dropped so far. Samples that were filtered out on
+// purpose do not count. If the number grows during a run, refilled samples may be among them.
 func (c *cluster) countLost(ctx context.Context) (uint64, error) {
 	doc, err := c.readStatus(ctx)
 	samples := verify.DestinationIn(doc, c.Destination).Samples
@@ -180,6 +192,8 @@ func (c *cluster) countLost(ctx context.Context) (uint64, error) {
 	return lost, err
 }
 
+// listGaps returns the cluster's gaps. For an unattended run, it marks the open gaps that highlander did not cause as
+// acknowledged. They may result from an operator's decision, so only an operator may refill them.
 func (c *cluster) listGaps(ctx context.Context) ([]api.Gap, error) {
 	var list api.GapList
 	err := call(ctx, c, client.Request{Path: api.GapsPath}, &list)

@@ -94,7 +94,9 @@ func (r *Run) closeGaps(ctx context.Context, plans []*verify.Plan) error {
 	return r.findInherited(ctx, gaps)
 }
 
-// findInherited records the gaps that other destinations have inherited from the gaps just closed.
+// findInherited records the gaps that other destinations have inherited from the gaps just closed. A gap of a group
+// concerns all destinations, and a refill repairs only one, so each of the others gets a gap of its own. before is the
+// list of gaps from before they were closed.
 func (r *Run) findInherited(ctx context.Context, before []api.Gap) error {
 	if r.Outcome.ClosedGaps == 0 {
 		return nil
@@ -130,7 +132,8 @@ func withWholeGaps(p compare.Period, gaps []compare.Period) compare.Period {
 	return p
 }
 
-// PeriodAround returns the period that a refill of a gap reads. Its From is 0 if the gap's beginning is not known.
+// PeriodAround returns the period that a refill of a gap reads. Its From is 0 if the gap's beginning is not known. It
+// encloses the parts that are still missing, with a margin on both sides.
 func PeriodAround(gap *api.Gap, now time.Time) compare.Period {
 	var p compare.Period
 	for _, missing := range gap.Missing {

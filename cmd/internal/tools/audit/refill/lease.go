@@ -42,8 +42,8 @@ func (c *cluster) holdLease(ctx context.Context, plans []*verify.Plan) (release 
 
 const renewEvery = api.LeaseTerm / 5
 
-// updateLease needs no result. A lease that is not released expires, and without its lease a run's next batch is
-// refused.
+// updateLease renews or releases the run's lease, as op says. It ignores errors: a lease that is not released expires,
+// and without its lease a run's next batch is refused.
 func (c *cluster) updateLease(ctx context.Context, op string) {
 	ctx, cancel := context.WithTimeout(ctx, renewEvery)
 	defer cancel()

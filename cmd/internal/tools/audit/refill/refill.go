@@ -1,5 +1,23 @@
 // Package refill implements the refill command. It sends the samples that are missing from a storage to the cluster,
 // verifies the result, and closes the cluster's gaps. Package verify determines what is missing.
+//
+// # Terms
+//
+//   - group: the Prometheus servers that are replicas of each other, usually an HA pair.
+//   - source: a server as the cluster knows it, by its writes.
+//   - storage: the remote storage that highlander writes to.
+//   - destination: a remote_write entry of highlander, which leads to one storage.
+//   - backlog: the samples that highlander has accepted, but not yet delivered to a destination.
+//   - late samples: the old samples that a refill passes to the cluster, for one destination.
+//   - batch: one remote write request with late samples.
+//   - gap: a period that the cluster lists as lost; it is open until it is refilled (closed) or dismissed.
+//   - named gap: the gap that the run was started for.
+//   - dismissed gap: a gap whose loss an operator has accepted, by skipping or acknowledging it.
+//   - inherited gap: the gap that a destination is left with when a group's gap is refilled at another one.
+//   - plan: the periods of one group that a run reads.
+//   - lease: the exclusive right to write old samples to a group; it expires unless it is renewed.
+//   - feature level: the version of the replicated state that the cluster uses; leases need level 7.
+//   - unattended run: a refill that the leader starts automatically; it is more cautious than an operator's.
 package refill
 
 import (
@@ -72,7 +90,9 @@ func New(o Options) *Run {
 
 const earlierRefill = "Waiting for an earlier refill"
 
-// Compare waits for the samples of earlier refills, and verifies the period.
+// Compare waits for the samples of earlier refills, and verifies the period. If the loss of a gap begins before the
+// period, as for series whose timestamps lag, it verifies again from that earlier time. The report is in
+// Outcome.Before.
 func (r *Run) Compare(ctx context.Context) error {
 	if err := r.Checker.CheckTenants(); err != nil {
 		return err
@@ -104,6 +124,7 @@ func (r *Run) gapsInPeriod(gaps []api.Gap) func(tenant, group string) []compare.
 	}
 }
 
+// compareOnce verifies r.read, and stores the report as the state before the refill.
 func (r *Run) compareOnce(ctx context.Context) error {
 	scope, err := r.scopeOf(ctx, r.read, "Comparing")
 	if err != nil {
@@ -135,6 +156,8 @@ func (r *Run) Plan(ctx context.Context) ([]*verify.Plan, error) {
 	return plans, nil
 }
 
+// scopeOf returns the scope for a comparison of period, with the cluster's current gaps and the destination's current
+// backlog. activity names the step in the progress output.
 func (r *Run) scopeOf(ctx context.Context, period compare.Period, activity string) (verify.Scope, error) {
 	gaps, err := r.cluster.listGaps(ctx)
 	if err != nil {
@@ -185,7 +208,9 @@ func (r *Run) Send(ctx context.Context, plans []*verify.Plan) error {
 	return r.sendWith(ctx, plans, r.cluster.send)
 }
 
-// sendWith is Send for a caller that holds the lease.
+// sendWith is Send for a caller that holds the lease. It waits for samples in transit, passes the fills to send, waits
+// for their delivery, verifies again, and closes the gaps. It closes none if the cluster has rejected samples, or if
+// the destination has lost some and samples are still missing.
 func (r *Run) sendWith(ctx context.Context, plans []*verify.Plan, send verify.Send) error {
 	r.Outcome.WithoutLease = !r.cluster.isLeased
 	scope, err := r.awaitBacklog(ctx, plans)
@@ -223,6 +248,9 @@ func (r *Run) sendWith(ctx context.Context, plans []*verify.Plan, send verify.Se
 // verifyAgain verifies the refilled span, retrying to give the storage time to make the samples queryable. hasLost
 // means that the destination has lost samples in the meantime. They may belong to this run or to live series, and only
 // a comparison of all series can tell which.
+//
+// It sets Outcome.After and Outcome.Result. The result also reflects faults other than Missing that the first
+// comparison found outside span, and samples that were withheld because rules or labels seem to have changed.
 func (r *Run) verifyAgain(ctx context.Context, span compare.Period, hasLost bool) error {
 	check := r.Checker.Verify
 	if hasLost {

@@ -44,6 +44,9 @@ func (r *Run) Unattended(ctx context.Context, maySend bool) (api.Attempt, error)
 	return attempt, err
 }
 
+// attempt runs the steps of an unattended refill, and returns nil if the gap is closed or there is nothing to read.
+// Unlike a manual refill, it stops if samples are stored under other labels, and checks before each batch that it may
+// still send.
 func (r *Run) attempt(ctx context.Context, maySend bool) error {
 	if err := r.checkReadiness(ctx); err != nil {
 		return err
@@ -76,7 +79,9 @@ func (r *Run) attempt(ctx context.Context, maySend bool) error {
 	return r.checkClosed(ctx, plans)
 }
 
-// checkReadiness runs the cheap checks. They come first because a run that has to wait is repeated.
+// checkReadiness runs the cheap checks. They come first because a run that has to wait is repeated. The gap must still
+// be listed and not dismissed, the run must read as many servers as the group has sending sources, and the destination
+// must accept samples as old as the gap.
 func (r *Run) checkReadiness(ctx context.Context) error {
 	gap, err := r.readGap(ctx)
 	if err != nil {
@@ -93,6 +98,8 @@ func (r *Run) checkReadiness(ctx context.Context) error {
 	return r.cluster.checkWindow(ctx, gap.Tenant, gap.From)
 }
 
+// checkBeforeBatch returns an error if an unattended run must not send its next batch: it has no lease, an earlier
+// attempt may have sent the same samples (maySend is false), labels have changed, or an operator has dismissed the gap.
 func (r *Run) checkBeforeBatch(ctx context.Context, maySend bool) error {
 	switch {
 	case !r.cluster.isLeased:
