@@ -1,5 +1,33 @@
 // Package admin carries out the admin commands. A follower forwards commands that change the replicated state to the
 // leader.
+//
+// # Terms
+//
+//	log             the Raft log, which holds the accepted samples until they are delivered
+//	state           the replicated state machine (package fsm), which every node builds from the log
+//	group           the sources of one tenant that scrape the same targets; usually an HA pair
+//	source          one Prometheus server, or another remote-write sender
+//	current source  the source of a group whose samples are sent to the storage
+//	standby         any other source of the group; its recent requests are buffered
+//	switchover      a change of a group's current source
+//	pin, promote    commands that make a source current; a pinned source stays current even if it is silent
+//	path            one remote_write entry of a server that has a separate entry for each node
+//	destination     an entry in highlander's remote_write, which writes to one storage
+//	backlog         the samples that a destination has not delivered yet
+//	cursor          a destination's position in the log
+//	lane            a separate cursor for a tenant, a group or the late samples; see fsm.Destination.Tenants
+//	dead letter     samples that a storage has refused permanently, kept with the storage's response
+//	replay          sending a part of the log to a destination again
+//	held samples    samples that a storage has refused as too old, which stay in the log for a replay
+//	gap             a period whose samples are missing for a whole group or destination
+//	refill          reading a missing period from the Prometheus servers' own databases, and delivering it
+//	late samples    samples that enter the log after newer ones of their group, as those of a refill do
+//	run             one execution of refill or verify
+//	lease           the exclusive right of one refill run to write to a group
+//	verify          the command that compares a storage with the Prometheus servers
+//	finding         a difference that verify has found; it is open until it is resolved or acknowledged
+//	feature level   the format version that all nodes have agreed on; fsm.Level5 is level 5
+//	ingest, egress  the packages that receive samples from sources, and that deliver them to destinations
 package admin
 
 import (
@@ -98,7 +126,9 @@ func (h *adminHandler) routes() *http.ServeMux {
 	return mux
 }
 
-// forwardToLeader serves a request with next if this node leads. Otherwise it forwards the request to the leader.
+// forwardToLeader serves a request with next if this node leads. Otherwise it forwards the request to the leader. After
+// a forwarded command has succeeded, it waits briefly until this node has applied it, so that the operator's next query
+// shows the result. The routes for late samples skip that wait.
 func (h *adminHandler) forwardToLeader(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if h.deps.Node.IsLeader() {
@@ -131,6 +161,8 @@ func (h *adminHandler) forwardToLeader(next http.Handler) http.Handler {
 	})
 }
 
+// adminStatus returns the HTTP status for the error of a command. An error that is not listed means that the command is
+// well-formed, but not possible in the present state.
 func adminStatus(err error) int {
 	switch {
 	case errors.Is(err, api.ErrBadInput):
@@ -205,6 +237,9 @@ func (h *adminHandler) changeSourceAndWarn(ctx context.Context, a api.SourceChan
 	return result, h.changeSource(ctx, a)
 }
 
+// changeSource commits an operator's command about a source. A standby that only the leader has seen so far is added to
+// the replicated state first, so that the command can name it. Forgetting the last source of a group forgets the group
+// too. pin and promote return once the source is current.
 func (h *adminHandler) changeSource(ctx context.Context, a api.SourceChange) error {
 	switch a.Op {
 	case "pin", "unpin", "promote", "weight", "forget":
@@ -275,6 +310,7 @@ func (h *adminHandler) awaitCurrent(ctx context.Context, id fsm.GroupID, source 
 	}
 }
 
+// findDestination returns a destination of the replicated state, or an error that lists the valid names.
 func (h *adminHandler) findDestination(name string) (fsm.Destination, error) {
 	d, known := h.deps.State.Destination(name)
 	if known {
@@ -287,6 +323,9 @@ func (h *adminHandler) findDestination(name string) (fsm.Destination, error) {
 	return d, fmt.Errorf("%w destination %q: want one of: %s", fsm.ErrUnknown, name, strings.Join(names, ", "))
 }
 
+// changeDestination pauses, resumes or forgets a destination, or skips its backlog. The effect counts the samples that
+// skip or forget has discarded. Pause, resume and forget return once delivery follows the change: after a pause, no
+// request is in flight.
 func (h *adminHandler) changeDestination(ctx context.Context, a api.DestinationChange) (effect api.Effect, err error) {
 	before, err := h.findDestination(a.Name)
 	if err != nil {
@@ -314,6 +353,8 @@ func (h *adminHandler) changeDestination(ctx context.Context, a api.DestinationC
 	return effect, h.deps.Egress.AwaitChanges(ctx)
 }
 
+// serveConfig responds with this node's running configuration. ByFlags names the destinations that come from
+// --remote-write.url rather than from the file.
 func (h *adminHandler) serveConfig(w http.ResponseWriter, _ *http.Request) {
 	text, err := h.deps.Config().Marshal()
 	if err != nil {

@@ -30,6 +30,8 @@ func namedFields[T any](key string, value T) slog.Attr {
 	return attrOfJSON(key, encoded)
 }
 
+// attrOfJSON converts a JSON value to a log attribute, and an object to a group of attributes. Null and the empty
+// string become the empty attribute, which slog omits.
 func attrOfJSON(key string, encoded json.RawMessage) slog.Attr {
 	var text string
 	if json.Unmarshal(encoded, &text) == nil { // also null

@@ -20,6 +20,9 @@ import (
 // letterOpsMax is how many entries about dead letters are proposed at the same time.
 const letterOpsMax = 64
 
+// changeDeadLetters retries or purges the selected dead letters, with one log entry for each. An empty selection means
+// all of them. A dead letter that cannot be changed at the moment is skipped, unless the operator has named it by its
+// ID. The effect counts those that were changed.
 func (h *adminHandler) changeDeadLetters(ctx context.Context, a api.LetterChange) (effect api.Effect, err error) {
 	if a.Op == "replay" { // its name in release 0.1.0
 		a.Op = "retry"
@@ -88,6 +91,7 @@ func (h *adminHandler) serveDeadLetter(w http.ResponseWriter, r *http.Request) {
 	api.Respond(w, http.StatusOK, document)
 }
 
+// serveDeadLetterBody responds with the compressed remote-write request that a dead letter holds.
 func (h *adminHandler) serveDeadLetterBody(w http.ResponseWriter, r *http.Request) {
 	letter, err := h.findDeadLetter(r.PathValue("id"))
 	if err != nil {

@@ -10,6 +10,8 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
+// changeGaps acknowledges the selected gaps, or closes the part of them that a refill has restored. The state does not
+// say which gaps a command has affected, so the effect lists those that differ afterwards.
 func (h *adminHandler) changeGaps(ctx context.Context, a api.GapChange) (api.GapEffect, error) {
 	effect := api.GapEffect{Gaps: []api.Gap{}}
 	before := api.NewGapList(h.deps.State.Gaps()).Gaps
@@ -31,6 +33,8 @@ func (h *adminHandler) changeGaps(ctx context.Context, a api.GapChange) (api.Gap
 }
 
 // selectGaps validates the arguments of a command, and converts them to the record that fsm.GapOp uses to select gaps.
+// Acknowledge accepts any selection. Close needs a period and a group or destination, because a refill restores a
+// period rather than one gap.
 func (h *adminHandler) selectGaps(a api.GapChange, listed []api.Gap) (fsm.GapRecord, error) {
 	selection := fsm.GapRecord{ID: a.ID, Destination: a.Destination}
 	if a.Group != "" {

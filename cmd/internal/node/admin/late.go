@@ -52,6 +52,8 @@ func (h *adminHandler) settingsOf(name string) *config.RemoteWrite {
 	return nil
 }
 
+// serveLateStatus tells a client such as refill whether the cluster accepts late samples, and describes each
+// destination.
 func (h *adminHandler) serveLateStatus(w http.ResponseWriter, _ *http.Request) {
 	if !h.deps.Ingest.Leads() { // until then the state may lack the late batches that the last leader has accepted
 		respondError(w, api.ErrNoLeader)
@@ -72,6 +74,9 @@ func (h *adminHandler) serveLateStatus(w http.ResponseWriter, _ *http.Request) {
 	api.Respond(w, http.StatusOK, status)
 }
 
+// describeLate returns what a sender of late samples must know about a destination: how many are still waiting, why
+// delivery is stuck, and the settings that decide which samples reach the storage. The settings are omitted if the
+// leader's configuration does not have the destination.
 func (h *adminHandler) describeLate(delivery *egress.Status) (api.LateDestination, error) {
 	d, _ := h.deps.State.Destination(delivery.Name)
 	late := api.LateDestination{
@@ -98,6 +103,7 @@ func (h *adminHandler) describeLate(delivery *egress.Status) (api.LateDestinatio
 	return late, err
 }
 
+// serveLateWrite handles one request with late samples. After a temporary error, it asks the client to retry.
 func (h *adminHandler) serveLateWrite(w http.ResponseWriter, r *http.Request) {
 	result, err := h.writeLate(w, r)
 	if errors.Is(err, api.ErrUnavailable) {
@@ -110,6 +116,9 @@ func (h *adminHandler) serveLateWrite(w http.ResponseWriter, r *http.Request) {
 	api.Respond(w, http.StatusOK, api.LateResult(result))
 }
 
+// writeLate writes a request's late samples to the log, if there is room and the group's lease allows this run to
+// write. The parameter leased says that the run believes it holds the lease. If the write fails for a reason other than
+// an unknown name, a lost lease or an invalid body, the error is api.ErrUnavailable, so that the client retries.
 func (h *adminHandler) writeLate(w http.ResponseWriter, r *http.Request) (result ingest.LateResult, err error) {
 	query := r.URL.Query()
 	late := ingest.LateRequest{
@@ -137,7 +146,8 @@ func (h *adminHandler) writeLate(w http.ResponseWriter, r *http.Request) (result
 	return result, fmt.Errorf("%w: %w", api.ErrUnavailable, err)
 }
 
-// admitLate returns an error if a request names something unknown, or must wait.
+// admitLate returns an error if a request with late samples is incomplete, names an unknown destination or group, or
+// cannot be written now: this node does not lead, the feature level is too low, or there is no room.
 func (h *adminHandler) admitLate(late *ingest.LateRequest) error {
 	if late.Destination == "" || late.Group.Name == "" || late.Run == "" {
 		return fmt.Errorf("%w: expected the parameters destination, group and run", api.ErrBadInput)
@@ -177,6 +187,8 @@ func (h *adminHandler) explainUnknownGroup(id fsm.GroupID) error {
 	return fmt.Errorf("%w group %s: want one of: %s", fsm.ErrUnknown, name(id), strings.Join(names, ", "))
 }
 
+// checkLate probes whether a destination's storage accepts a sample as old as a.OldestAt, so that a client can find out
+// before it sends late samples. A failed probe is not an error: its verdict is api.LateUnknown.
 func (h *adminHandler) checkLate(ctx context.Context, a api.LateCheck) (api.LateCheckResult, error) {
 	if a.OldestAt.IsZero() || a.OldestAt.After(h.deps.Now()) {
 		return api.LateCheckResult{}, fmt.Errorf("%w: oldest_at: expected a time in the past", api.ErrBadInput)

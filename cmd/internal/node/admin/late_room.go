@@ -25,6 +25,8 @@ type lateRoom struct {
 	isGroupApart bool // the group's live samples wait in a lane of their own
 }
 
+// lateRoomAt collects the figures that decide whether late samples of a group are accepted for d. The backlog of a
+// running replay does not count towards the destination's limit.
 func (h *adminHandler) lateRoomAt(d *fsm.Destination, id fsm.GroupID) lateRoom {
 	limit, _ := h.deps.Reporter.LogLimit()
 	room := lateRoom{

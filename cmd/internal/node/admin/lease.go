@@ -9,6 +9,8 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
+// changeLease takes, renews or releases the lease of a refill run. If another run holds one of the groups, the error is
+// api.ErrUnavailable, so that the client waits and tries again.
 func (h *adminHandler) changeLease(ctx context.Context, a api.LeaseChange) error {
 	if !h.deps.Ingest.Leads() {
 		return api.ErrNoLeader

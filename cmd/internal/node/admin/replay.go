@@ -25,6 +25,9 @@ func (h *adminHandler) explainEarlyReplay() error {
 		"limit it with cluster.max_feature_level; `highlander cluster status` shows the nodes", api.ErrUnavailable, needs)
 }
 
+// changeReplay plans, starts or cancels a replay to a destination, or gives up its held samples. Giving up also
+// acknowledges the gaps that those refused samples have left, because the operator has accepted the loss.
+// Retained().From is 0 until the leader has first committed a retention, which needs feature level 2.
 func (h *adminHandler) changeReplay(ctx context.Context, a api.ReplayChange) (api.ReplayEffect, error) {
 	d, err := h.findDestination(a.Name)
 	if err != nil {
@@ -94,6 +97,8 @@ func (h *adminHandler) startReplay(ctx context.Context, a api.ReplayChange) (api
 	return effect, nil
 }
 
+// explainEmptyReplay returns the error for a replay that has nothing to send. It names storage.retention, which decides
+// how long the log keeps delivered samples.
 func (h *adminHandler) explainEmptyReplay(a api.ReplayChange) error {
 	samples := "samples"
 	if a.SinceSeconds > 0 {

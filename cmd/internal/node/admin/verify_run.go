@@ -10,7 +10,9 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// recordVerifyRun keeps the result of a run of verify.
+// recordVerifyRun stores the result of a verify run in the replicated state, and logs it. Below feature level 7 the
+// state cannot store results, so the run is ignored without an error. A run that only resolves earlier findings
+// (OnlyResolves) is not logged.
 func (h *adminHandler) recordVerifyRun(ctx context.Context, run proof.Run) error {
 	if h.deps.State.FeatureLevel() < fsm.Level7 {
 		return nil
@@ -33,6 +35,8 @@ func (h *adminHandler) recordVerifyRun(ctx context.Context, run proof.Run) error
 	return nil
 }
 
+// acknowledgeFindings dismisses the open findings of one destination, or of all if none is named, and returns their
+// periods. An operator does this to accept that the storage stays as it is.
 func (h *adminHandler) acknowledgeFindings(ctx context.Context, a api.FindingsChange) (api.FindingsEffect, error) {
 	effect := api.FindingsEffect{Findings: []api.Period{}}
 	if h.deps.State.FeatureLevel() < fsm.Level8 {
