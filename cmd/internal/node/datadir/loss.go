@@ -47,7 +47,8 @@ func (l Loss) Period() string {
 	return fmt.Sprintf("between %s and %s UTC", from, to)
 }
 
-// Gap returns the loss of a node as an entry of the list of gaps. From is 0 if it is not known.
+// Gap returns the loss as an entry for the cluster's list of gaps, the periods whose samples are missing. node is the
+// repaired node. An unknown start becomes 0, and an unknown end becomes the time of the repair.
 func (l Loss) Gap(node string) fsm.GapRecord {
 	g := fsm.GapRecord{Cause: fsm.CauseRepair, Found: l.Repaired.UnixMilli(), Source: node}
 	g.To = g.Found
