@@ -24,6 +24,7 @@ func AddToDocument(d *api.Document) {
 	}
 }
 
+// addToGroup fills the deprecated fields of a group, and of its sources and switchovers, from their successors.
 func addToGroup(g *api.GroupStatus) {
 	g.DeprecatedGroup = &api.DeprecatedGroup{
 		PinnedTo: g.Pinned, WatermarkMS: milliseconds(g.NewestSampleAt), History: g.Switchovers,

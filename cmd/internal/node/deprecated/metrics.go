@@ -78,6 +78,7 @@ func WithMetrics(current prometheus.Gatherer, wanted func() bool) prometheus.Gat
 	})
 }
 
+// labelOf returns the value of a label, or a pointer to "" if the series does not have it.
 func labelOf(m *dto.Metric, name string) *string {
 	for _, pair := range m.Label {
 		if pair.GetName() == name {
@@ -87,6 +88,7 @@ func labelOf(m *dto.Metric, name string) *string {
 	return new("")
 }
 
+// nodeAsMember copies gauges, with the label node renamed to member as in 0.1.0.
 func nodeAsMember(series []*dto.Metric) (old []*dto.Metric) {
 	for _, m := range series {
 		old = append(old, &dto.Metric{Label: []*dto.LabelPair{{Name: new("member"), Value: labelOf(m, "node")}}, Gauge: m.Gauge})
@@ -121,6 +123,7 @@ func relabelDropped(families []*dto.MetricFamily) *dto.MetricFamily {
 	return old
 }
 
+// sumOfGauges returns one series without labels, because 0.1.0 had only the total number of problems.
 func sumOfGauges(series []*dto.Metric) []*dto.Metric {
 	sum := 0.0
 	for _, m := range series {
