@@ -50,8 +50,10 @@ var reserveKinds = []fsm.Kind{
 	fsm.KindCursor, fsm.KindDestination, fsm.KindDeadLetter, fsm.KindDeadLetterOp, fsm.KindRetention, fsm.KindGap,
 }
 
-// CheckLeader returns an error if this node leads and has no room for entries that Raft wants to append. Raft then gives up leadership. To
-// avoid that, CheckProposal refuses most entries before Raft gets them.
+// CheckLeader returns an error if this node leads and has no room for entries that Raft wants to append. Raft then
+// gives up leadership. To avoid that, CheckProposal refuses most entries before Raft gets them. leave is the room that
+// must remain after the entries: the whole reserve for ordinary entries, a small part of it for those that may use the
+// reserve, and nothing for a change of the cluster's nodes.
 func (r *Reserve) CheckLeader(entries []*raft.Log) error {
 	leave := r.segment / changeShare
 	for _, l := range entries {
@@ -88,7 +90,8 @@ func (r *Reserve) CheckProposal(entry []byte) error {
 	return nil
 }
 
-// CheckCandidate returns an error if this node has no room for the entries of a leader.
+// CheckCandidate returns an error if this node has no room for the entries of a leader. Such a node must not stand for
+// election, because it could not write the first entries of its term.
 func (r *Reserve) CheckCandidate() error {
 	if r.log.Scarce(r.segment/changeShare + candidacyBytes) {
 		return errOnlyReserveLeft

@@ -13,7 +13,9 @@ type retainedSpace struct {
 	at       time.Time // when bytes last matched what the state retains
 }
 
-// update returns the bytes that are retained, or were released a moment ago and are not deleted yet.
+// update returns the bytes that are retained, or were released a moment ago and are not deleted yet. retained is what
+// the replicated state still keeps. When that drops, the files shrink only later, so for up to releaseWithin the old
+// figure is reduced only by what has really left the disk.
 func (r *retainedSpace) update(retained, walBytes int64, now time.Time) int64 {
 	r.bytes -= max(0, r.walBytes-walBytes)
 	if retained >= r.bytes || now.Sub(r.at) >= releaseWithin {
@@ -23,7 +25,8 @@ func (r *retainedSpace) update(retained, walBytes int64, now time.Time) int64 {
 	return max(0, min(r.bytes, walBytes))
 }
 
-// standbyReserve returns how much of the disk must be free for requests of standbys.
+// standbyReserve returns how much of the disk must be free for requests of standbys. It is a quarter more than
+// storage.min_free_bytes, so that standbys are rejected before current sources are.
 func (s *Storage) standbyReserve() int64 { return s.options.MinFreeBytes + s.options.MinFreeBytes/4 }
 
 // LogLimit returns how large the log can become before any write is rejected: storage.max_bytes, or less if the disk

@@ -1,5 +1,19 @@
 // Package disk tracks the free space for the log. Storage measures how full the disk is, and predicts when it will be
 // full. Reserve decides which entries may use the log's last free space.
+//
+// # Terms
+//
+//	log             the Raft log, which holds the accepted samples until they are delivered
+//	segment         one file of the log, allocated in advance
+//	scarce          describes a log that could not allocate its next segment
+//	spare file      a file that only occupies space, and is emptied when the disk is full
+//	destination     an entry in highlander's remote_write, which writes to one storage
+//	backlog         the samples that a destination has not delivered yet
+//	cursor          a destination's position in the log
+//	replay          sending a part of the log to a destination again
+//	retained        describes delivered entries that the log keeps only for replays
+//	current source  the server of an HA pair whose samples are sent to the storage
+//	standby         the other server, whose recent requests are buffered
 package disk
 
 import (
@@ -135,7 +149,9 @@ func (s *Storage) CheckStandbyRoom() error {
 	return nil
 }
 
-// Check looks at the disk and the log, and stores the result for State.
+// Check looks at the disk and the log, and stores the result for State. It decides whether a limit is reached, and
+// forecasts when one will be. It also acts on the result: it empties or refills the spare file, asks the log to retry a
+// segment that it could not allocate (Scarce), and tells the log when to save space.
 func (s *Storage) Check(now time.Time) error {
 	freeBytes, err := FreeBytes(s.options.Dir)
 	if err != nil {
@@ -188,6 +204,7 @@ func (s *Storage) Check(now time.Time) error {
 }
 
 // isTakenByOthers reports whether the disk limits the log, and delivering every backlog would not free enough of it.
+// The shortage is then caused by other files, so the operator must free the disk rather than fix a destination.
 func (s *Storage) isTakenByOthers(now State, usedBytes int64) bool {
 	room := now.FreeBytes + now.RetainedBytes - s.options.MinFreeBytes
 	if now.Scarce {
@@ -247,6 +264,8 @@ func ResolveMaxBytes(c config.Storage) (config.Bytes, error) {
 	return limitOnDisk(c, logBytes)
 }
 
+// limitOnDisk derives the limit of the log from the disk, for a configuration without a fixed storage.max_bytes.
+// logBytes is the present size of the log, whose space counts as available.
 func limitOnDisk(c config.Storage, logBytes int64) (config.Bytes, error) {
 	diskBytes, freeBytes, err := statDisk(c.Path)
 	if err != nil {
@@ -305,6 +324,8 @@ func (s *Storage) sparePath() string { return filepath.Join(s.options.Dir, "spar
 // spareBytes returns the size of the spare file: a quarter of storage.min_free_bytes, but at least 1 MiB, and at most spareBytesMax.
 func (s *Storage) spareBytes() int64 { return min(spareBytesMax, max(s.options.MinFreeBytes/4, 1<<20)) }
 
+// fillSpareFile allocates the spare file at its full size. If that fails, it leaves the file empty and marks it as
+// released, so that resizeSpareFile tries again once the disk has room.
 func (s *Storage) fillSpareFile() (err error) {
 	file, err := os.OpenFile(s.sparePath(), os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
