@@ -1,6 +1,28 @@
 // Package gate decides whether writes are accepted. Gate reports whether writes must be rejected now, and whether the
 // node is ready. Limiter frees space while this node leads, by rejecting tenants and groups that exceed their share or
 // by dropping the oldest batches. Retainer decides how much space delivered samples may use.
+//
+// # Terms
+//
+//	log              the Raft log, which holds the accepted samples until they are delivered
+//	state            the replicated state machine (package fsm), which every node builds from the log
+//	batch            one log entry with samples of one request
+//	group            the Prometheus servers of one tenant that scrape the same targets, usually an HA pair
+//	switchover       a change of the server whose samples are sent to the storage
+//	destination      an entry in highlander's remote_write, which writes to one storage
+//	registered       describes a destination that the state knows, and therefore keeps a backlog for
+//	backlog          the samples that a destination has not delivered yet
+//	cursor           a destination's position in the log
+//	lane             a separate cursor for a tenant, a group or the late samples; see fsm.Destination.Tenants
+//	stuck tenant     a tenant whose samples a destination keeps refusing while it accepts those of others
+//	share            the part of a nearly full log that one tenant or group may hold (storage.max_share)
+//	replay           sending a part of the log to a destination again
+//	hold             a part of the log that is kept for a replay, because a storage refused its samples as too old
+//	retention        how long, and in how much space, the log keeps delivered samples for replays
+//	retention floor  the lowest index of the log that is still needed
+//	log clock        the latest time at which any batch was written
+//	feature level    the format version that all nodes have agreed on; fsm.Level5 is level 5
+//	ingest, egress   the packages that receive samples from sources, and that deliver them to destinations
 package gate
 
 import (
@@ -95,8 +117,9 @@ func (g *Gate) Check() error {
 // CheckGroup returns an error if the writes of this group are rejected while other groups may write.
 func (g *Gate) CheckGroup(id fsm.GroupID) error { return g.shares.Load().Check(id) }
 
-// Ready returns an error if this node should get no traffic. A node is ready if it is not stopping, votes, and has caught up with a
-// leader. The destinations of its file must be registered. If it leads, it must accept writes.
+// Ready returns an error if this node should get no traffic. A node is ready if it is not stopping, votes, and has
+// caught up with a leader. The destinations of its file must be registered. If it leads, ingest must have started its
+// work as the leader. A full log does not make a node unready.
 func (g *Gate) Ready() error {
 	if g.stopping.Load() {
 		return ErrStopping
@@ -176,7 +199,8 @@ func (e BacklogExcess) String() string {
 	return fmt.Sprintf("the backlog of destination %s is at its max_backlog_bytes", e.Destination)
 }
 
-// ListOversizedBacklogs lists the destinations whose backlog is larger than their max_backlog_bytes. A replay does not count.
+// ListOversizedBacklogs lists the destinations whose backlog is larger than their max_backlog_bytes, each with the
+// number of bytes above that limit. The backlog of a replay does not count.
 func (g *Gate) ListOversizedBacklogs() (list []BacklogExcess) {
 	for _, destination := range g.deps.Config().RemoteWrite {
 		bound := uint64(destination.MaxBacklogBytes)

@@ -30,7 +30,9 @@ func NewLimiter(gate *Gate) *Limiter { return &Limiter{deps: gate.deps, gate: ga
 // compactionInterval is how often a full log is compacted.
 const compactionInterval = time.Second
 
-// RunOnLeader enforces the limits of the log until ctx ends.
+// RunOnLeader enforces the limits of the log until ctx is done. At each tick it trims the backlogs that are above their
+// own limit. If the log may lose its oldest samples, it drops them once the log is full. Otherwise, once any node's log
+// is nearly full, it tells the gate to reject the tenants and groups that exceed their share.
 func (l *Limiter) RunOnLeader(ctx context.Context) error {
 	defer l.gate.shares.Store(Shares{})
 	var last lastDrop
@@ -53,8 +55,8 @@ func (l *Limiter) RunOnLeader(ctx context.Context) error {
 	return nil
 }
 
-// isAnyNearlyFull says whether the log of a node that answers is nearly full. Every node holds the same log, and their disks may have
-// different sizes.
+// isAnyNearlyFull reports whether the log of any reachable node is nearly full. Every node holds the same log, and
+// their disks may have different sizes.
 func isAnyNearlyFull(members []cluster.NodeStatus) bool {
 	return slices.ContainsFunc(members, func(m cluster.NodeStatus) bool { return m.Reachable && m.Info.NearlyFull })
 }
@@ -98,7 +100,9 @@ func (l *Limiter) dropStuckTenants(ctx context.Context, found Shares) {
 	l.makeRoom(ctx, lowestToKeep(l.deps.State.Destinations(), stuck))
 }
 
-// lowestToKeep returns the lowest cursor that must lose nothing. stuck has the stuck tenants of each destination.
+// lowestToKeep returns the index up to which the log may be dropped without touching a main cursor, or a lane that is
+// merely behind. stuck has the stuck tenants of each destination. Their lanes may lose samples, and so may the lane of
+// late samples, which can be waiting for them.
 func lowestToKeep(destinations []fsm.Destination, stuck map[string]map[string]bool) uint64 {
 	limit := uint64(math.MaxUint64)
 	for _, d := range destinations {
@@ -113,7 +117,8 @@ func lowestToKeep(destinations []fsm.Destination, stuck map[string]map[string]bo
 	return limit
 }
 
-// trimBacklogs drops the oldest batches of each backlog that is above its max_backlog_bytes, and may lose them.
+// trimBacklogs drops the oldest batches of each backlog that is above its max_backlog_bytes and has
+// `when_full: drop_oldest`. It drops the excess plus a tenth of the limit, so that it need not drop again immediately.
 func (l *Limiter) trimBacklogs(ctx context.Context) {
 	for _, over := range l.gate.ListOversizedBacklogs() {
 		if l.deps.Config().DropsOldest(over.Destination) {
@@ -122,8 +127,9 @@ func (l *Limiter) trimBacklogs(ctx context.Context) {
 	}
 }
 
-// MayDropOldest says whether a full log loses its oldest samples. The log is cut only at its beginning, so the when_full
-// of the destination that is furthest behind decides.
+// MayDropOldest reports whether a full log drops its oldest samples, instead of rejecting writes. The log is cut only
+// at its beginning, so the when_full of the destination that is furthest behind decides. Without any backlog,
+// storage.when_full decides.
 func MayDropOldest(c *config.Config, destinations []fsm.Destination) bool {
 	mayDropOldest := c.Storage.WhenFull == config.DropOldest
 	at := uint64(math.MaxUint64)
@@ -166,9 +172,10 @@ type lastDrop struct {
 	at    time.Time
 }
 
-// allowsNextDrop says whether batches may be dropped again, and if so, notes that as the last drop. Dropped batches free space only when
-// the log is compacted, so the next drop waits for that. A compaction needs a snapshot, which may come much later. So after dropPatience,
-// batches are dropped again in any case.
+// allowsNextDrop reports whether batches may be dropped again, and if so, records that as the last drop. first is the
+// log's first index, which changes with a compaction. Dropped batches free space only when the log is compacted, so the
+// next drop waits for that. A compaction needs a snapshot, which may come much later. So after dropPatience, batches
+// are dropped again in any case.
 func (d *lastDrop) allowsNextDrop(first uint64, now time.Time) bool {
 	if first == d.first && now.Sub(d.at) < dropPatience {
 		return false
@@ -181,8 +188,8 @@ func (d *lastDrop) allowsNextDrop(first uint64, now time.Time) bool {
 // dropped all the time. If it were more, more samples would be lost than needed.
 const dropShare = 10
 
-// makeRoom frees the beginning of the log, up to the index limit at most. One cursor that stayed there would keep all of
-// it, so all of them move together.
+// makeRoom drops about a tenth of what the backlogs hold from the beginning of the log, but nothing beyond the index
+// limit. One cursor that stayed there would keep all of it, so all of them move together.
 func (l *Limiter) makeRoom(ctx context.Context, limit uint64) {
 	held := uint64(0)
 	for _, bytes := range l.deps.State.LogUsage() {
@@ -198,9 +205,10 @@ func (l *Limiter) reportDrop(ctx context.Context, err error) {
 	}
 }
 
-// Compact runs on every node. It adapts the part of the log that is kept for cutoffs to the room on the disk. When the storage is full and
-// the retention floor has moved, it asks for a snapshot, after which the log can be cut. Without new entries, Raft takes no snapshot by
-// itself.
+// Compact runs on every node until ctx is done. Once a second it calls updateMargin, which adapts to the free disk
+// space how much of the recent log is kept for deduplication at a switchover. When the disk is full and the retention
+// floor has moved, it asks for a snapshot, after which the log can be cut. Without new entries, Raft would take no
+// snapshot.
 func (l *Limiter) Compact(ctx context.Context, updateMargin func()) error {
 	var done uint64
 	for range loop.Ticks(ctx, compactionInterval) {

@@ -36,7 +36,9 @@ func (r *Retainer) RunOnLeader(ctx context.Context) error {
 	return nil
 }
 
-// Update commits the retention if that is due.
+// Update commits a new retention if its duration or room has changed, or if a hold has expired. The state has no clock
+// of its own, so it ends a hold only when such a command tells it the time. Below feature level 2, the log keeps
+// nothing for replays.
 func (r *Retainer) Update(ctx context.Context) {
 	if r.State.FeatureLevel() < fsm.Level2 {
 		return
@@ -54,7 +56,9 @@ func (r *Retainer) Update(ctx context.Context) {
 }
 
 // nextRetention returns the command that follows the present one, and whether it differs enough to be committed. While
-// a node is missing, the room does not grow: that node may have the smallest disk.
+// a node is missing, the room does not grow: that node may have the smallest disk. The first retention (present.From is
+// 0) is always due. After that, the room changes only by more than a sixteenth, so that small changes of the free space
+// cause no entries.
 func nextRetention(present fsm.Retained, wanted fsm.Retention, isComplete bool) (next fsm.Retention, isDue bool) {
 	if present.From == 0 {
 		return wanted, true
