@@ -1,6 +1,14 @@
 // Package lease ensures, on the leader, that only one refill at a time writes to a group. The replicated state records
 // who holds each lease. This package admits only the holder's batches, and releases a lease whose holder has stopped
 // renewing it.
+//
+// # Terms
+//
+//	group   the Prometheus servers of one tenant that scrape the same targets, usually an HA pair
+//	refill  reading a missing period from the Prometheus servers' own databases, and delivering it
+//	run     one execution of refill, identified by a string
+//	lease   the exclusive right of one refill run to write to a group
+//	batch   one log entry with samples of one request
 package lease
 
 import (
@@ -33,7 +41,8 @@ type Keeper struct {
 	heard map[string]time.Time // by run, the first tick since its last renewal
 }
 
-// Take gives a run the lease on all these groups, or returns fsm.ErrInUse.
+// Take gives a run the lease on all these groups, or returns fsm.ErrInUse if another run holds one of them. With no
+// groups, it releases the run's lease.
 func (k *Keeper) Take(ctx context.Context, run string, groups []fsm.GroupID) error {
 	holders := k.Holders()
 	for _, id := range groups {
@@ -49,7 +58,8 @@ func (k *Keeper) Take(ctx context.Context, run string, groups []fsm.GroupID) err
 // Release ends the lease of a run, if it has one.
 func (k *Keeper) Release(ctx context.Context, run string) error { return k.Take(ctx, run, nil) }
 
-// Renew records that a holder is alive.
+// Renew records that a holder is alive. It deletes the time from which the holder's term is measured, so the term
+// starts again at the next tick. A renewal is not written to the log.
 func (k *Keeper) Renew(run string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -81,6 +91,8 @@ func (k *Keeper) RunOnLeader(ctx context.Context) error {
 	return nil
 }
 
+// findExpired returns the holders that have not renewed their lease for api.LeaseTerm. It starts the term of each
+// holder that is new or has renewed since the last call, and forgets the runs that no longer hold a lease.
 func (k *Keeper) findExpired() (runs []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
