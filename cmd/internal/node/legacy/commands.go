@@ -72,7 +72,8 @@ func (c *cursor) convert() *fsm.CursorMove {
 	}
 }
 
-// withRelabel adds the samples that relabeling has dropped to the dropped samples by reason.
+// withRelabel adds the samples that relabeling has dropped to the dropped samples by reason. 0.1.0 counted them in a
+// field of their own.
 func withRelabel(dropped map[string]uint64, n uint64) map[string]uint64 {
 	if n == 0 {
 		return dropped
@@ -132,6 +133,8 @@ type standbyBooks struct {
 	KeptBytes                 int64 `json:"kept_bytes"`
 }
 
+// convert converts the command with which a leader of 0.1.0 added its own counts, its "books", to the replicated
+// counters. 0.1.0 said "covered" and "fenced" for deduplicated, "kept" for buffered, and "used" for backfilled.
 func (b *books) convert() *fsm.Counters {
 	counters := &fsm.Counters{Origin: b.Origin, Seq: b.Seq, Time: b.Time}
 	for _, old := range b.Groups {

@@ -47,7 +47,8 @@ type conversion struct {
 	id           cluster.Identity
 }
 
-// Found reports whether a data directory needs Convert. It writes nothing.
+// Found reports whether a data directory needs Convert. It writes nothing. That is the case if it has the file "vote"
+// of 0.1.0 or an unfinished conversion, or if it has no raft.db but does have snapshots or a log of 0.1.0.
 func Found(dir string) bool {
 	if exists(dir, voteFile) || exists(dir, stagingDir) {
 		return true
@@ -74,6 +75,8 @@ func Convert(ctx context.Context, dir *cluster.Dir, options Options) error {
 	return nil
 }
 
+// run stages the new files, commits them, and swaps them in. If the staging directory already has the file "vote", an
+// earlier attempt has committed, and only the swap remains.
 func (c *conversion) run(ctx context.Context) error {
 	began := time.Now()
 	if !exists(c.staging, voteFile) {
@@ -122,7 +125,8 @@ func (c *conversion) repairNewDir() (done bool, err error) {
 	return true, errors.Join(os.Remove(filepath.Join(c.dir, voteFile)), syncDir(c.dir))
 }
 
-// hasOldFormat reports whether the snapshots or the log are those of 0.1.0, whose commands are JSON.
+// hasOldFormat reports whether the snapshots or the log are those of 0.1.0, whose commands are JSON. The first command
+// that is not a batch or a dead letter decides, because those two are binary in both formats.
 func (c *conversion) hasOldFormat() (isOld bool, err error) {
 	if snapshots, err := snapshotNames(c.dir); len(snapshots) > 0 || err != nil {
 		return true, err
@@ -218,7 +222,8 @@ func (c *conversion) checkRoom(logBytes int64) error {
 	return nil
 }
 
-// copyVote writes the new file of term and vote. lastTerm is the term of the log's last entry.
+// copyVote writes the new file of term and vote. lastTerm is the term of the log's last entry. A vote that belongs to
+// another cluster than the node's identity is replaced by lastTerm without a vote.
 func (c *conversion) copyVote(lastTerm uint64) error {
 	vote, _, err := readVote(c.dir)
 	switch {

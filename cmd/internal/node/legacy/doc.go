@@ -24,4 +24,22 @@
 // So all nodes reach the same verdicts, sources, cursors, counters and dead letters, whichever snapshot they begin with.
 // An old snapshot lacks a few estimates that replay computes, and these may differ between nodes: the marks of the
 // retention floor, the usage of the log by group, and the boundary of a switchover. Apply decides nothing by them.
+//
+// # Terms
+//
+//	state           the replicated state machine (package fsm), or its content in a snapshot
+//	replay          here: applying the old log's entries to a new state
+//	batch           one log entry with samples of one request
+//	verdict         the state's decision about a batch, such as accepted or duplicate
+//	group           the sources of one tenant that scrape the same targets; usually an HA pair
+//	source          one Prometheus server, or another remote-write sender
+//	current source  the source of a group whose samples are sent to the storage
+//	standby         any other source of the group; its recent requests are buffered
+//	switchover      a change of a group's current source, which begins a new epoch
+//	destination     an entry in highlander's remote_write, which writes to one storage
+//	cursor          a destination's position in the log
+//	backlog         the samples that a destination has not delivered yet
+//	dead letter     samples that a storage has refused permanently, kept with the storage's response
+//	staging         the subdirectory that holds the new files until they replace the old ones
+//	feature level   the format version that all nodes have agreed on
 package legacy

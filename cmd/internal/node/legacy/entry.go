@@ -44,6 +44,9 @@ func (t *translator) translate(index uint64, old []byte) (entry []byte, err erro
 	return entry, err
 }
 
+// translateBatch converts a batch and applies it. If 0.1.0 treated the batch as a repeat of an accepted one, the new
+// entry only counts its samples as duplicates. Any other batch loses its request ID, so that today's different rule for
+// repeats cannot change the outcome.
 func (t *translator) translateBatch(index uint64, fields []byte) (entry []byte, err error) {
 	b, err := readBatch(fields)
 	if err != nil {
@@ -85,6 +88,7 @@ func (t *translator) countTexts(b *fsm.Batch) uint64 {
 	return t.scan.Counts.Texts
 }
 
+// readBatch decodes the fields of a batch of 0.1.0. The body is the rest of fields, and is not copied.
 func readBatch(fields []byte) (b fsm.Batch, err error) {
 	s := scanner{data: fields}
 	b.Group, b.Source, b.Epoch = fsm.GroupID{Tenant: s.text(), Name: s.text()}, s.text(), s.uint()
@@ -108,6 +112,8 @@ func readLetter(s *scanner) fsm.DeadLetter {
 	}
 }
 
+// translateCommand returns the new entry for any old entry other than a batch. fields is the old entry without its
+// version and kind.
 func translateCommand(kind fsm.Kind, fields []byte) ([]byte, error) {
 	switch kind {
 	case fsm.KindSwitchover:

@@ -70,6 +70,8 @@ func snapshotNames(dir string) (names []string, err error) {
 	return names, err
 }
 
+// readSnapshot reads a file in the format of snapshotFile. It returns errChecksum if the file is damaged, and another
+// error if it is intact but has a different format.
 func readSnapshot(path string) (meta raft.SnapshotMeta, state []byte, err error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -135,6 +137,8 @@ func readVote(dir string) (vote cluster.Vote, adopted bool, err error) {
 	}, adopted, nil
 }
 
+// readVoteBlock decodes one of the two copies in the file "vote". whole is false if that copy is damaged, for example
+// by a torn write. The copy with the higher sequence is the newer one.
 func readVoteBlock(block []byte) (sequence uint64, values map[string][]byte, whole bool) {
 	const sumAt, header = len(voteMagic) + 12, len(voteMagic) + 16
 	if len(block) != voteBlockBytes || string(block[:len(voteMagic)]) != voteMagic {

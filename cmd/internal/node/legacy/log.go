@@ -95,7 +95,8 @@ func (l *logCopy) restoreFirstSnapshot() (start uint64, replaced bool, err error
 	return first.Index, replaced, l.writeSnapshot(first)
 }
 
-// replacesLog reports whether the log ends before a snapshot, or has another entry at its index.
+// replacesLog reports whether the log ends before a snapshot, or has another entry at its index. That happens when a
+// follower has received the snapshot from its leader, and its own entries are then obsolete.
 func (l *logCopy) replacesLog(s snapshotFile) (replaces bool, err error) {
 	if l.old.LastIndex < s.Index {
 		return true, nil
@@ -123,6 +124,8 @@ func restore(state *fsm.FSM, from snapshotFile) (*requests, error) {
 	return seen, nil
 }
 
+// copyEntry translates an old entry, applies it, and queues it for the new log. If 0.1.0 had a snapshot at this index,
+// it checks the replayed state against that snapshot, and writes a new snapshot in its place.
 func (l *logCopy) copyEntry(old wal.Entry) (err error) {
 	entry := &raft.Log{Index: old.Index, Term: old.Term, Type: old.Type}
 	switch old.Type {
@@ -154,6 +157,7 @@ func (l *logCopy) copyEntry(old wal.Entry) (err error) {
 	return l.writeSnapshot(reached)
 }
 
+// flush writes the pending entries to the new log, and logs the progress every progressInterval.
 func (l *logCopy) flush() error {
 	if err := l.log.StoreLogs(l.pending); err != nil {
 		return err
@@ -168,6 +172,7 @@ func (l *logCopy) flush() error {
 	return nil
 }
 
+// writeSnapshot writes the replayed state to the staging directory, with the index, term and nodes of the old snapshot.
 func (l *logCopy) writeSnapshot(old snapshotFile) error {
 	state, err := l.state.Snapshot()
 	if err != nil {

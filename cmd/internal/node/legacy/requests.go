@@ -21,11 +21,15 @@ type request struct {
 
 func newRequests() *requests { return &requests{byID: map[fsm.RequestID]*request{}} }
 
+// has reports whether a batch is a duplicate. A large request was divided into parts, one batch each. A batch is a
+// duplicate if its whole request was accepted, or if this part was accepted and the request is divided as before.
 func (m *requests) has(id fsm.RequestID, part, parts uint32) bool {
 	r := m.byID[id]
 	return r != nil && (len(r.accepted) == int(r.parts) || r.parts == parts && r.accepted[part])
 }
 
+// add remembers that a part of a request was accepted, and forgets the oldest request above requestsMax. A batch
+// without a request ID is never a duplicate, so it is not remembered.
 func (m *requests) add(id fsm.RequestID, part, parts uint32) {
 	if id == (fsm.RequestID{}) {
 		return

@@ -35,6 +35,7 @@ func (s *scanner) uint() uint64 {
 	return v
 }
 
+// int reads a signed varint, as binary.AppendVarint writes it.
 func (s *scanner) int() int64 {
 	zigzag := s.uint()
 	return int64(zigzag>>1) ^ -int64(zigzag&1)
@@ -54,6 +55,7 @@ func (s *scanner) each(item func()) {
 	}
 }
 
+// counts reads a list of names, each followed by its count.
 func (s *scanner) counts() map[string]uint64 {
 	counts := map[string]uint64{}
 	s.each(func() {

@@ -88,6 +88,8 @@ func convertState(old []byte) ([]byte, *requests, error) {
 	return binary.LittleEndian.AppendUint32(e, crc32.Checksum(e, castagnoli)), seen, s.err
 }
 
+// convertMark converts a mark, which records a batch's index, its time, and the bytes before it. The new format has the
+// same fields in another order.
 func convertMark(s *scanner, e *encoder) {
 	index, time, bytes := s.uint(), s.int(), s.uint()
 	e.uints(index, bytes)
@@ -101,11 +103,15 @@ func convertRefusal(s *scanner, e *encoder) {
 	s.uint() // the verdict
 }
 
+// convertOrigin copies the ID of a leadership and the sequence number of its last counters command, by which the state
+// ignores a repeated command.
 func convertOrigin(s *scanner, e *encoder) {
 	e.texts(s.text())
 	e.uints(s.uint())
 }
 
+// convertGroup converts a group with its sources, counters and switchovers. The two formats order the fields
+// differently, so it reads most of them before it writes any.
 func convertGroup(s *scanner, e *encoder) {
 	tenant, name, epoch, since := s.text(), s.text(), s.uint(), s.int()
 	pinned, promoted, newest, touched := s.text(), s.text(), s.int(), s.int()
@@ -135,6 +141,7 @@ func convertGroup(s *scanner, e *encoder) {
 	e.counts(switchovers)
 }
 
+// convertSource converts a source: its name, an optional weight, its newest sample, and its counters.
 func convertSource(s *scanner, e *encoder) {
 	e.texts(s.text())
 	if s.flag() { // an operator's weight
@@ -155,6 +162,7 @@ func convertStandby(s *scanner, e *encoder) {
 	e.ints(buffered, bufferedBytes)
 }
 
+// convertChange converts one switchover in a group's history. 0.1.0 called it a change.
 func convertChange(s *scanner, e *encoder) {
 	at, epoch, from, to, reason := s.int(), s.uint(), s.text(), s.text(), s.text()
 	boundary, backfilled, deduplicated, largestGap := s.int(), s.uint(), s.uint(), s.int()
@@ -163,6 +171,8 @@ func convertChange(s *scanner, e *encoder) {
 	e.ints(at, boundary, largestGap)
 }
 
+// convertDestination converts a destination with its cursor, counters and backlog. It skips two fields that the new
+// format does not have.
 func convertDestination(s *scanner, e *encoder) {
 	e.texts(s.text(), s.text()) // name, URL
 	_, cursor, paused := s.uint(), s.uint(), s.uint()
