@@ -42,7 +42,9 @@ func (q *Queue) ReportDrops(logger *slog.Logger) {
 	q.logger = logger
 }
 
-// Write adds a line. It never fails: there is nowhere to report that the log cannot be written.
+// Write adds a line. It never fails: there is nowhere to report that the log cannot be written. It waits up to patience
+// until the queue is drained. After one such wait has timed out, later calls do not wait until the output has caught
+// up.
 func (q *Queue) Write(line []byte) (int, error) {
 	drained := q.add(line)
 	if drained == nil || await(drained, patience) {
@@ -119,6 +121,7 @@ func (q *Queue) Flush() {
 	}
 }
 
+// await reports whether done is closed within limit.
 func await(done <-chan struct{}, limit time.Duration) bool {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
