@@ -108,6 +108,9 @@ type follower struct {
 	isFailing bool
 }
 
+// check sets the garbage collector's limit, and returns the current budget. The limit is the usable part of the
+// smallest cgroup limit, minus the memory outside the Go heap. A ratio of 0 means that the operator has set GOMEMLIMIT
+// or turned this off, so the limit is only read.
 func (f *follower) check() Budget {
 	if f.checks%checksPerRead == 0 {
 		f.readLimits()
@@ -131,7 +134,8 @@ func (f *follower) check() Budget {
 	return budget
 }
 
-// readLimits keeps the last limits after an error.
+// readLimits reads the machine's memory and the limits of the cgroups, and logs a change. After an error it keeps the
+// last limits, and warns only once until a read succeeds again.
 func (f *follower) readLimits() {
 	kib, _ := readField(f.root, "proc/meminfo", "MemTotal:") // in a system container, only this file may show its limit
 	f.machine = cmp.Or(kib<<10, machineMemory())
@@ -162,7 +166,8 @@ func (f *follower) usable(limits cgroupLimits) int64 {
 	return int64(float64(smallest) * f.ratio)
 }
 
-// offHeapBytes returns the resident memory that the Go runtime does not know of, which is mostly the tables for fills.
+// offHeapBytes returns the resident memory that the Go runtime does not know of, rounded down to offHeapStep. Most of
+// it is the tables of series with which ingest finds the scrapes that one server of a pair has missed.
 func (f *follower) offHeapBytes() int64 {
 	kib, _ := readField(f.root, "proc/self/status", "RssAnon:")
 	return max(kib<<10-f.goBytes(), 0) / offHeapStep * offHeapStep
