@@ -10,7 +10,8 @@ import (
 )
 
 // listForecasts returns a sentence for each limit that will be reached soon, so that a destination's own limit does not
-// hide the disk's limit. action is empty if the disk's limit is among them.
+// hide the disk's limit. action is empty if the disk's limit is among them. It returns nothing until the forecast has
+// held for disk.GrowthWindow, so that a short burst is not reported.
 func (l *Observation) listForecasts() (sentences []string, action string) {
 	if l.Disk.FillsSince.IsZero() || l.Now.Sub(l.Disk.FillsSince) < disk.GrowthWindow {
 		return nil, ""

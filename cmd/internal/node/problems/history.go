@@ -101,8 +101,8 @@ func (h *History) AddOlderHistory(p Past) {
 	h.past = Past{backlogs, append(earlier, h.past.Events...)}
 }
 
-// backlogHasShrunk says whether the backlog of a destination is smaller than it was behindAfter ago. It is also true if the earlier size is
-// not known.
+// backlogHasShrunk reports whether the backlog of a destination is smaller than it was behindAfter ago. It is also true
+// if the earlier size is not known, so that a destination is not reported as too slow without evidence.
 func (p Past) backlogHasShrunk(destination string, samples uint64, now time.Time) bool {
 	for _, p := range p.Backlogs[destination] {
 		if now.Sub(p.At) <= behindAfter+historyInterval && now.Sub(p.At) >= behindAfter-historyInterval {

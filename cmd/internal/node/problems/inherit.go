@@ -39,7 +39,8 @@ func (p *List) Inherit(now time.Time) {
 }
 
 // WithInherited returns found plus the inherited problems. A problem that this leader has found itself no longer counts
-// as inherited.
+// as inherited. An inherited problem stays for as long as foundAfter lists for its kind, and gets a note that it is not
+// confirmed. Kinds that are not listed there are not inherited.
 func (p *List) WithInherited(found []api.Problem, now time.Time) []api.Problem {
 	for i := range found {
 		if k := p.known[idOf(&found[i])]; k != nil {

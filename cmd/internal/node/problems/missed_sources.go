@@ -24,12 +24,16 @@ const (
 // before that.
 type pairing struct{ together, alone time.Duration }
 
-// isUsual reports whether the group usually has both sources.
+// isUsual reports whether the group usually has both sources. That is the case if they sent together for longer than a
+// rolling update takes, or at least as long as the group had only one source before. Otherwise one probably just
+// replaced the other, and its silence is no problem.
 func (p pairing) isUsual() bool {
 	return p.together >= handoverMax || p.together > 0 && p.together >= p.alone
 }
 
-// isMissed reports whether a silent source should be reported. survivor is a source that still sends, or nil.
+// isMissed reports whether a silent source should be reported. survivor is a source that still sends, or nil. A source
+// is reported only if it was a usual member of its group, and only for a limited time that grows with how long it was
+// one. So a pod that was replaced under a new name does not remain a problem.
 func (l *Observation) isMissed(g *api.GroupStatus, silent, survivor *api.SourceStatus) bool {
 	if silent.LastRequestAt.IsZero() {
 		return l.isMissedSinceRestart(g, silent, survivor)
@@ -48,7 +52,8 @@ func (l *Observation) isMissed(g *api.GroupStatus, silent, survivor *api.SourceS
 	return p.isUsual() && silence <= reportedFor(p.together)
 }
 
-// isMissedSinceRestart is isMissed for a source that has sent nothing since all nodes were restarted.
+// isMissedSinceRestart is isMissed for a source that has sent nothing since all nodes were restarted. The times of its
+// requests are lost, so its silence is measured from the survivor's first request, or from the start of this node.
 func (l *Observation) isMissedSinceRestart(g *api.GroupStatus, silent, survivor *api.SourceStatus) bool {
 	if l.Now.Sub(g.NewestSampleAt) > missedMax { // the whole group has been gone for long
 		return false
@@ -67,6 +72,7 @@ func (l *Observation) isMissedSinceRestart(g *api.GroupStatus, silent, survivor 
 	return p.isUsual() && silence <= reportedFor(p.together)
 }
 
+// reportedFor returns for how long a silent source is reported, given how long it had been sending with its group.
 func reportedFor(together time.Duration) time.Duration {
 	if together >= regularAfter {
 		return missedMax
@@ -92,7 +98,8 @@ func observedPairing(g *api.GroupStatus, s *api.SourceStatus) (longest pairing) 
 }
 
 // countedPairing estimates a pairing from the replicated counters, which survive a restart, and from the group's
-// current rate. isKnown is false below feature level 5, or before the rate is known.
+// current rate. isKnown is false below feature level 5, or before the rate is known. A source's time as a standby is
+// the time that both were sending; it is its number of standby samples divided by the rate.
 func (l *Observation) countedPairing(g *api.GroupStatus, silent, survivor *api.SourceStatus) (p pairing, isKnown bool) {
 	if g.AcceptedPerSecond <= 0 || g.Standby.Requests > 0 && g.StandbySamples.Sent == 0 {
 		return p, false

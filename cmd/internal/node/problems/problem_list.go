@@ -54,8 +54,9 @@ type knownProblem struct {
 // Shown returns the problems, critical ones first, then by age.
 func (p *List) Shown() []api.Problem { return p.shown.Load() }
 
-// Update replaces the list by the problems that were found. A known problem keeps the time at which it began. logged says that the leader
-// has logged these problems.
+// Update replaces the list with the problems that were found. A known problem keeps the time at which it began. If the
+// texts exceed problemBytesMax, the last problems of kinds that have many are omitted. logged is true if the leader has
+// already logged these problems.
 func (p *List) Update(found []api.Problem, now time.Time, logged bool) {
 	list := append([]api.Problem{}, found...)
 	for i := range list {
@@ -89,14 +90,18 @@ func (p *List) Update(found []api.Problem, now time.Time, logged bool) {
 	p.shown.Store(list)
 }
 
-// KeepAllOpen makes sure that no known problem counts as over: without a leader nobody can know that.
+// KeepAllOpen keeps every known problem from counting as resolved. A node calls it while there is no leader, because
+// nobody can check the cluster's problems then.
 func (p *List) KeepAllOpen(now time.Time) {
 	for _, k := range p.known {
 		k.last = now
 	}
 }
 
-// LogChanges adds an event to the history for each problem that has begun or ended. It logs only the problems for which mine is true.
+// LogChanges adds an event to the history for each problem that has begun or ended. It logs only the problems for which
+// mine is true. A problem begins once it has lasted for loggedAfter, and ends once it has been absent for
+// resolvedAfter. isHealthy reports whether a node or destination works again, as opposed to having been removed; only
+// then does the message say that it is back.
 func (p *List) LogChanges(logger *slog.Logger, now time.Time, isHealthy func(subject string) bool, mine func(api.Problem) bool) {
 	for id, k := range p.known {
 		absent := now.Sub(k.last)

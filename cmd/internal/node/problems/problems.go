@@ -191,6 +191,8 @@ func Kinds() []string {
 // IsNoMajority reports whether p is the problem of a node that knows no leader.
 func IsNoMajority(p api.Problem) bool { return p.Kind == api.KindNoMajority }
 
+// findProblems runs the rules of these kinds, and completes each problem with its kind and severity. A problem is
+// critical if it has an Effect, such as lost data or rejected writes, and a warning otherwise.
 func (l *Observation) findProblems(kinds []kind) (found []api.Problem) {
 	for _, k := range kinds {
 		k.find(l, func(p api.Problem) {

@@ -19,6 +19,8 @@ const (
 
 const clockAdvice = "Synchronize the clock with an NTP service such as chrony; `timedatectl` shows whether one is active."
 
+// findClockDiffers finds nodes and sources with a wrong clock. The leader's clock is the reference, unless all sources
+// contradict it (NodeClockAhead is not 0). Then the sources' time is the reference.
 func findClockDiffers(l *Observation, report func(api.Problem)) {
 	if l.NodeClockAhead != 0 {
 		reportNodesAgainstSources(l, report)
@@ -40,6 +42,7 @@ func describeClock(node, reference string, ahead time.Duration) api.Problem {
 	}
 }
 
+// reportNodesAgainstLeader reports each node whose last report has a time more than clockErrorMax from the leader's.
 func reportNodesAgainstLeader(l *Observation, report func(api.Problem)) {
 	for name, r := range l.Reports {
 		if ahead := r.Time.Sub(l.Now); name != l.Self && !r.Time.IsZero() && ahead.Abs() > clockErrorMax {
@@ -62,9 +65,13 @@ func reportNodesAgainstSources(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// sourcesNow returns the time with which the timestamps of samples are compared.
+// sourcesNow returns the time with which the timestamps of samples are compared. That is this node's time, corrected if
+// all sources contradict its clock.
 func (l *Observation) sourcesNow() time.Time { return l.Now.Add(-l.NodeClockAhead) }
 
+// reportSourcesAhead reports each sending source whose timestamps are in the future. Such a standby may be unable to
+// take over. So the problem is critical if the current source is silent, and only sources that are ahead still send
+// (isStored is false).
 func reportSourcesAhead(l *Observation, report func(api.Problem)) {
 	for _, g := range l.Groups {
 		isStored := slices.ContainsFunc(g.Sources, func(s api.SourceStatus) bool {
@@ -91,7 +98,8 @@ func reportSourcesAhead(l *Observation, report func(api.Problem)) {
 // isAhead reports whether the clock of a source is so far ahead that this is a problem.
 func isAhead(s *api.SourceStatus) bool { return s.ClockAheadSeconds > sourceClockErrorMax.Seconds() }
 
-// reportDisorderedTargets reports the groups in which a fill would make a counter decrease.
+// reportDisorderedTargets reports the groups with targets that get no fills, because a fill would make a counter
+// decrease: one source has a later timestamp but a lower value than the other. Usually their clocks differ.
 func reportDisorderedTargets(l *Observation, report func(api.Problem)) {
 	for _, f := range l.Fills {
 		if f.DisorderedTargets == 0 {

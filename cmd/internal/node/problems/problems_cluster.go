@@ -43,6 +43,8 @@ func (c *MemberCount) missing() []string {
 // FailuresTolerated returns how many voters may still fail. If it is below zero, there is no majority.
 func (c *MemberCount) FailuresTolerated() int { return c.reachable - (c.voters/2 + 1) }
 
+// findClusterSplit reports nodes that follow the leader of another cluster. Each cluster chooses its own current
+// sources, so the storage may get both servers of a pair.
 func findClusterSplit(l *Observation, report func(api.Problem)) {
 	if len(l.Split) > 0 {
 		report(api.Problem{
@@ -54,6 +56,9 @@ func findClusterSplit(l *Observation, report func(api.Problem)) {
 	}
 }
 
+// findNodeDown reports each node that does not respond, with the cause if it is known. It skips the nodes that
+// cluster_split already reports. It also reports if cluster.join lists more nodes than the cluster has, because the
+// cluster then tolerates fewer failures than the operator expects.
 func findNodeDown(l *Observation, report func(api.Problem)) {
 	c := CountMembers(l.Members)
 	answers, spare := c.Answers, "The cluster tolerates one more failure."
@@ -131,7 +136,8 @@ func DescribeHeldLevel(level uint64, members []cluster.NodeStatus, version strin
 	return p, true
 }
 
-// findConfigurationDiffers reports one problem for all nodes, because nobody knows which file is right.
+// findConfigurationDiffers reports reachable nodes that run with different configurations. It reports one problem for
+// all nodes, because nobody knows which file is right. If a single node differs from the rest, the text names it.
 func findConfigurationDiffers(l *Observation, report func(api.Problem)) {
 	hashes, nodes := map[string]string{}, map[string]int{} // hashes by node, and number of nodes by hash
 	for _, m := range l.Members {

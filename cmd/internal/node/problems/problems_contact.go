@@ -12,6 +12,8 @@ import (
 // This file handles nodes that cannot be reached for a known reason, such as a TLS error. Such a node may be running,
 // so it would be wrong to advise starting it, or recovering the cluster without it.
 
+// hasKnownFailure reports whether a node is unreachable for a known reason, such as a TLS error. Such a node may be
+// running, so the advice must not be to start it.
 func hasKnownFailure(m cluster.NodeStatus) bool { return !m.Reachable && m.Failure != "" }
 
 // describeFailedMembers returns the text and the action for a node that has no leader, and knows why it cannot talk to

@@ -46,7 +46,9 @@ var findDestinationDown = findFailingDestinations(egress.Retrying, "%s is unreac
 var findDestinationBlocked = findFailingDestinations(egress.Blocked, "%s refuses all writes: %s",
 	"Fix the cause that the response shows: check url and credentials under remote_write, and the storage's quotas and limits. Delivery resumes automatically.")
 
-// backlogText describes the size of a destination's backlog, and when the log will be full.
+// backlogText describes the size of a destination's backlog, and when the log will be full. The limit and the forecast
+// are the nearest of the destination's own limit and the nodes' disks. If known, it adds how long sending the backlog
+// would take, and the state of a link that cuts requests off.
 func (l *Observation) backlogText(name string) string {
 	d := l.Registered[name]
 	limit := l.Config.Storage.MaxBytes
@@ -79,7 +81,9 @@ func (l *Observation) backlogText(name string) string {
 	return sentence
 }
 
-// describeSlowDelivery returns the problem of a destination that is up, and whose backlog does not shrink.
+// describeSlowDelivery returns the problem of a destination that is up, and whose backlog does not shrink. It blames
+// the link instead of the storage if requests have waited for the link, or their connections broke (Cuts). If the
+// storage refuses repeated requests, it also advises an out-of-order window.
 func (l *Observation) describeSlowDelivery(d egress.Status) api.Problem {
 	p := api.Problem{
 		Subject: d.Name, Detail: l.backlogText(d.Name),
@@ -128,7 +132,9 @@ func findDestinationBehind(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// findDestinationUnconfigured compares the destinations of the configuration files with those that are registered in the log.
+// findDestinationUnconfigured compares the destinations of the configuration files with those that are registered in
+// the log. It reports a configured destination that could not be registered, and a registered one that the leader's
+// file no longer has. Neither receives samples. It also reports if there is no destination at all.
 func findDestinationUnconfigured(l *Observation, report func(api.Problem)) {
 	if len(l.Destinations) == 0 {
 		report(api.Problem{
@@ -153,7 +159,8 @@ func findDestinationUnconfigured(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// describeUnconfigured returns the problem of a registered destination that the leader's file does not name.
+// describeUnconfigured returns the problem of a registered destination that the leader's file does not name. The advice
+// depends on the likely cause: only other nodes have it in their files, it was renamed, or it was removed.
 func (l *Observation) describeUnconfigured(d fsm.Destination) api.Problem {
 	forget := fmt.Sprintf("`highlander destination forget %s`", text.Arguments(d.Name))
 	p := api.Problem{

@@ -19,7 +19,8 @@ import (
 // see it.
 const lossMemory = 30 * time.Minute
 
-// dropMemory returns how long no samples must be dropped for a reason before its problem is resolved.
+// dropMemory returns how long no samples must be dropped for a reason before its problem is resolved. It is short for
+// out-of-order refusals, so that the few after each change of leader do not add up to one long streak.
 func dropMemory(reason string) time.Duration {
 	if reason == egress.DroppedOutOfOrder {
 		return 2 * time.Minute
@@ -145,7 +146,9 @@ var dropProblems = []dropProblem{
 	},
 }
 
-// findSamplesDropped reports one problem for each destination that loses samples, about the worst reason.
+// findSamplesDropped reports one problem for each destination that loses samples, about the worst reason. If the
+// storage has recently refused a large part of one group as out of order, that takes precedence over every reason that
+// is only a warning.
 func findSamplesDropped(l *Observation, report func(api.Problem)) {
 	for _, d := range l.Destinations {
 		p, isFound := l.describeWorstDrop(d.Name)
@@ -159,6 +162,8 @@ func findSamplesDropped(l *Observation, report func(api.Problem)) {
 	}
 }
 
+// describeWorstDrop returns the problem for the most severe reason for which a destination has recently dropped
+// samples, or false if there is none. A reason counts only once its drops have lasted for its dropProblem.after.
 func (l *Observation) describeWorstDrop(destination string) (api.Problem, bool) {
 	for _, drop := range slices.Concat(dropProblems, l.unexplainedDrops(destination)) {
 		if p, found := l.describeDrops(destination, drop.reason); found && l.Now.Sub(p.Since) >= drop.after {

@@ -15,6 +15,7 @@ const ElectionsWindow = 15 * time.Minute
 // cause fewer, even with a split vote each.
 const frequentElections = 6
 
+// findElectionsFrequent reports a cluster with at least frequentElections unplanned elections within ElectionsWindow.
 func findElectionsFrequent(l *Observation, report func(api.Problem)) {
 	if l.Elections < frequentElections {
 		return

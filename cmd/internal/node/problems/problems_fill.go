@@ -43,6 +43,7 @@ func reportLackingSources(l *Observation, report func(api.Problem)) (explained m
 	return explained
 }
 
+// jobsText returns " of job a" or " of jobs a and b", with the leading space, or "" if no job has a name.
 func jobsText(jobs []string) string {
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(job string) bool { return job == "" })
 	if len(jobs) == 0 {
@@ -67,7 +68,8 @@ func replaceUnprintable(r rune) rune {
 	return r
 }
 
-// findGroupLacksUp finds groups with a standby whose sources do not send the metric `up`.
+// findGroupLacksUp finds groups with a standby whose sources do not send the metric `up`. highlander recognizes a
+// scrape by that metric, so without it, it can neither fill missed scrapes nor compare the sources' targets.
 func findGroupLacksUp(l *Observation, report func(api.Problem)) {
 	for _, f := range l.Fills {
 		if f.LacksUp {

@@ -17,7 +17,8 @@ const subjectWithGaps = "groups with gaps"
 const gapAdvice = "Restore that period from the Prometheus servers with `%s`. `highlander gap list` shows all gaps. " +
 	"Otherwise this problem clears after a day, or with: `highlander gap acknowledge%s`"
 
-// problemGaps returns the gaps that are a problem, keyed by subjectOf. A gap is omitted if its subject is empty.
+// problemGaps returns the gaps that are a problem, keyed by subjectOf. A gap is omitted if its subject is empty. The
+// gap that a repair has left is omitted too, because repair_lost_samples reports it.
 func (l *Observation) problemGaps(subjectOf func(*api.Gap) string) map[string][]api.Gap {
 	found := map[string][]api.Gap{}
 	for i := range l.Gaps.Gaps {
@@ -29,7 +30,8 @@ func (l *Observation) problemGaps(subjectOf func(*api.Gap) string) map[string][]
 	return found
 }
 
-// describeGaps returns one problem for the given gaps. who starts the sentence, for example "Group prod has".
+// describeGaps returns one problem for the given gaps. who starts the sentence, for example "Group prod has". The
+// details are those of the last gap. flags select these gaps in the suggested `gap acknowledge` command.
 func (l *Observation) describeGaps(subject, who string, gaps []api.Gap, flags string) api.Problem {
 	last := &gaps[len(gaps)-1]
 	p := api.Problem{
@@ -50,6 +52,8 @@ func (l *Observation) describeGaps(subject, who string, gaps []api.Gap, flags st
 	return p
 }
 
+// findGroupGap reports the recent open gaps that highlander has caused in groups, with one problem for each group. It
+// reports a single problem instead if many groups have gaps, or if a gap names no group because it covers several.
 func findGroupGap(l *Observation, report func(api.Problem)) {
 	found := l.problemGaps(func(g *api.Gap) string {
 		switch {
@@ -95,7 +99,8 @@ func findDestinationGap(l *Observation, report func(api.Problem)) {
 
 // silentGroups returns the problems of the groups that have stopped sending. found has the problems derived from the
 // arrival times of requests. If the list of gaps records a silence, the list takes precedence, because it survives a
-// change of leader and the arrival times do not.
+// change of leader and the arrival times do not. A recorded silence is reported only while its gap is open and less
+// than a day old (IsNews). Gaps.Since is zero if the cluster keeps no list of gaps.
 func (l *Observation) silentGroups(found []api.Problem) (silent []api.Problem) {
 	if l.Gaps.Since.IsZero() {
 		return found
@@ -133,6 +138,8 @@ func hasKeptSending(g *api.GroupStatus) bool {
 	})
 }
 
+// describeSilence returns the problem for a group that is silent according to an ongoing gap, for use when the arrival
+// times of its requests do not show that.
 func describeSilence(group *api.GroupStatus, gap *api.Gap) api.Problem {
 	var names []string
 	for i := range group.Sources {
@@ -151,7 +158,8 @@ func describeSilence(group *api.GroupStatus, gap *api.Gap) api.Problem {
 	return p
 }
 
-// isRepairGapResolved reports whether the gap that records the last repair's loss is acknowledged or closed.
+// isRepairGapResolved reports whether the gap that records the last repair's loss is acknowledged or closed. The
+// operator has then dealt with the loss, so it is no longer a problem.
 func (l *Observation) isRepairGapResolved() bool {
 	return slices.ContainsFunc(l.Gaps.Gaps, func(g api.Gap) bool {
 		return g.Cause == fsm.CauseRepair && g.FoundAt.UnixMilli() == l.Loss.Repaired.UnixMilli() && g.State != api.GapOpen

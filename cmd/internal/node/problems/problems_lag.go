@@ -32,7 +32,8 @@ type lagTrend struct {
 	lagAtStart  time.Duration
 }
 
-// Update returns the lags after another observation.
+// Update returns the trends of the sources that are behind in this observation. A source that has caught up is
+// forgotten, so its trend starts over if it falls behind again.
 func (known Lags) Update(l *Observation) Lags {
 	next := Lags{}
 	for i := range l.Groups {
@@ -48,6 +49,8 @@ func (known Lags) Update(l *Observation) Lags {
 	return next
 }
 
+// with returns the trend after another observation of a source that is behind. newest is the time of its newest sample,
+// and lag is that sample's age. At the end of each trendPeriod, it judges whether the source is catching up.
 func (t lagTrend) with(newest time.Time, lag time.Duration, now time.Time) lagTrend {
 	if t.periodStart.IsZero() {
 		return lagTrend{newest: newest, periodStart: now, lagAtStart: lag}
@@ -76,7 +79,8 @@ func (l *Observation) lagOf(g *api.GroupStatus, source *api.SourceStatus) (lag t
 	return lag, lag > allowed
 }
 
-// findSourceBehind finds sources that send, but whose newest samples are old.
+// findSourceBehind finds sources that send, but whose newest samples are old. It waits until the lag is confirmed,
+// because a new leader at first knows only an outdated time for a standby's newest sample.
 func findSourceBehind(l *Observation, report func(api.Problem)) {
 	for i := range l.Groups {
 		g := &l.Groups[i]

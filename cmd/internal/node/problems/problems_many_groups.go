@@ -19,7 +19,8 @@ const (
 	subjectWithoutStandby = "groups without a standby"
 )
 
-// StandsFor reports whether p is a combined problem of many groups that also applies to g.
+// StandsFor reports whether p is a combined problem of many groups that also applies to g. The combined problem names
+// only a few groups, so this is derived from how many of g's sources are sending.
 func StandsFor(p *api.Problem, g *api.GroupStatus, now time.Time) bool {
 	if p.Kind != api.KindWithoutStandby {
 		return false

@@ -25,6 +25,8 @@ const replaceCA = "Do not just replace the file, which cuts the nodes off from e
 	"Only then give each node a certificate from it: `highlander tls node NAME --dir new`. " +
 	"Finally, remove the old CA from the file on every node, and move the new ca.crt and ca.key over the old ones."
 
+// findCertificateUnusable reports TLS files that this node cannot use. That is critical for the cluster port, because
+// the nodes may be unable to reconnect. Otherwise it only delays delivery while this node leads.
 func findCertificateUnusable(l *Observation, report func(api.Problem)) {
 	for _, f := range l.CertificateFaults {
 		p := api.Problem{
@@ -53,7 +55,8 @@ func (l *Observation) leads() bool {
 	return slices.ContainsFunc(l.Members, func(m cluster.NodeStatus) bool { return m.Leader && m.Name == l.Self })
 }
 
-// describeHangingDisk returns the problem of a write that does not return.
+// describeHangingDisk returns the problem of a write that does not return. It is critical if the cluster cannot commit
+// without this node: it leads, or no other node may fail.
 func (l *Observation) describeHangingDisk() api.Problem {
 	p := api.Problem{
 		Subject: l.Self, Since: l.Now.Add(-l.Stalled), Text: fmt.Sprintf("The disk of %s hangs", l.Self),
@@ -67,6 +70,7 @@ func (l *Observation) describeHangingDisk() api.Problem {
 	return p
 }
 
+// findDiskSlow reports this node's disk if a write to the log is hanging now, or if syncs are usually slow.
 func findDiskSlow(l *Observation, report func(api.Problem)) {
 	if l.Stalled >= stalledAfter {
 		report(l.describeHangingDisk())
@@ -91,6 +95,7 @@ func findDiskSlow(l *Observation, report func(api.Problem)) {
 
 const kindRestart = "restart_needed"
 
+// findRestartNeeded reports configuration keys that were changed and reloaded, but take effect only after a restart.
 func findRestartNeeded(l *Observation, report func(api.Problem)) {
 	if len(l.AwaitingRestart) > 0 {
 		report(api.Problem{
@@ -111,6 +116,8 @@ func (l *Observation) amendAction(p *api.Problem) string {
 	return fmt.Sprintf("Restart %s, so that its new %s takes effect. If that is not enough: %s", l.Self, l.AwaitingRestart[i], p.Action)
 }
 
+// findCertificateExpires reports this node's certificates that have expired, or will within config.CertificateWarning.
+// The problem becomes critical on the last day.
 func findCertificateExpires(l *Observation, report func(api.Problem)) {
 	for _, c := range l.Certificates {
 		left, ends := c.Ends.Sub(l.Now), "expires"
@@ -139,6 +146,8 @@ func findCertificateExpires(l *Observation, report func(api.Problem)) {
 	}
 }
 
+// findDiskShort reports the worst of three states of this node's log: it is full, it is forecast to reach a limit soon,
+// or it is nearly full. A full log rejects writes or loses its oldest samples, depending on when_full.
 func findDiskShort(l *Observation, report func(api.Problem)) {
 	p := api.Problem{
 		Subject: l.Self,
@@ -227,6 +236,9 @@ func mergeDiskShort(found []api.Problem) []api.Problem {
 	return joined
 }
 
+// findJoinUnconfigured reports a node that is missing cluster.join. With an empty disk, such a node starts a cluster of
+// its own instead of rejoining. The problem is critical if that has already happened (Foreign), and a warning if it
+// could happen.
 func findJoinUnconfigured(l *Observation, report func(api.Problem)) {
 	if l.Foreign != nil {
 		report(api.Problem{
@@ -244,6 +256,8 @@ func findJoinUnconfigured(l *Observation, report func(api.Problem)) {
 	}
 }
 
+// findReloadFailed reports a web.config_file or a configuration file that this node cannot use. The last valid one
+// stays in effect, so that is only a warning, unless the web port is closed as a result.
 func findReloadFailed(l *Observation, report func(api.Problem)) {
 	if l.WebFile != nil {
 		p := api.Problem{
@@ -300,7 +314,9 @@ func findRequestsRejected(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// findNoMajority says why this node knows no leader, and what to do.
+// findNoMajority reports why this node knows no leader, and what to do. It always reports one problem, with the most
+// specific cause that is known. It suggests `cluster recover` only if too many voters are unreachable for no known
+// reason, because recovering beside a running cluster would create a second one.
 func findNoMajority(l *Observation, report func(api.Problem)) {
 	p := api.Problem{
 		Effect: api.WritesRejected, Subject: l.Self, Text: l.Self + " rejects writes: no leader is known",

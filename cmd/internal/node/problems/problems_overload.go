@@ -7,7 +7,9 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
-// findLeaderOverloaded finds groups whose samples wait on the leader, or are written without their fills.
+// findLeaderOverloaded finds groups whose samples wait on the leader, or are written without their fills. If no request
+// is waiting, the leader has kept up only by skipping fills. Otherwise the text says whose requests wait: the new
+// current source's after a switchover (IsBackfill), or a standby's.
 func findLeaderOverloaded(l *Observation, report func(api.Problem)) {
 	for _, o := range l.Overloads {
 		p := api.Problem{

@@ -16,7 +16,8 @@ import (
 	"github.com/highlander-io/highlander/ingest"
 )
 
-// findPathSilent finds paths that send nothing, although their server sends and their node is up or was removed.
+// findPathSilent finds paths that send nothing, although their server sends and their node is up or was removed. While
+// all writes are rejected, it reports nothing, because nobody knows which paths are silent.
 func findPathSilent(l *Observation, report func(api.Problem)) {
 	if l.Rejection != nil {
 		return
@@ -32,6 +33,8 @@ func findPathSilent(l *Observation, report func(api.Problem)) {
 	}
 }
 
+// silentPaths returns the paths through which a server has sent nothing for too long while it kept sending through
+// others. It returns none if the whole server is silent, which is a different problem.
 func (l *Observation) silentPaths(server *api.SourceStatus) (names []string) {
 	if server.IsSilent(l.Now) {
 		return nil
@@ -87,7 +90,8 @@ func (l *Observation) describeSilentPaths(group fsm.GroupID, server *api.SourceS
 	}
 }
 
-// reportPathIgnored reports highlander_path in a cluster that cannot tell paths apart yet.
+// reportPathIgnored reports highlander_path in a cluster that cannot tell paths apart yet. It reports nothing from
+// feature level 7 on, because item then dates from before the upgrade.
 func reportPathIgnored(l *Observation, item ingest.Ignored, report func(api.Problem)) {
 	if l.FeatureLevel >= fsm.Level7 {
 		return

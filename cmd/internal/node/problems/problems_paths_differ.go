@@ -11,7 +11,9 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
-// findPathsDiffer finds servers whose stored samples would change with the path in use.
+// findPathsDiffer finds servers whose stored samples would change with the path in use. Only one path of a server is
+// stored at a time, so all must carry the same samples. The odd paths are those to correct: they have different
+// relabelling rules, or another server sends through them.
 func findPathsDiffer(l *Observation, report func(api.Problem)) {
 	for _, d := range l.PathDifferences {
 		var odd, counts []string

@@ -9,7 +9,8 @@ import (
 )
 
 // findRegroupingLimited finds destinations whose samples are not regrouped by series, because the series do not fit in
-// memory.
+// memory. Regrouping saves bytes on the link, so it reports only destinations that need this: those with a
+// batch_send_deadline, or with a backlog of a minute or more.
 func findRegroupingLimited(l *Observation, report func(api.Problem)) {
 	for _, d := range l.Destinations {
 		needsFewBytes := d.Deadline > 0 || d.Oldest >= time.Minute // a link that has caught up can do without

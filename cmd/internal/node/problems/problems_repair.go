@@ -7,6 +7,8 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
+// findRepairLostSamples reports undelivered entries that the last repair of this node's log could not read. The problem
+// lasts for a day, or until the operator acknowledges the loss or its gap is closed.
 func findRepairLostSamples(l *Observation, report func(api.Problem)) {
 	if !l.Loss.IsShown(l.Now) || l.isRepairGapResolved() {
 		return

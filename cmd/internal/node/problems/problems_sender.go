@@ -11,7 +11,8 @@ import (
 )
 
 // findSenderOptionIgnored finds headers and URL parameters of senders that highlander ignores, but a storage would have
-// honored.
+// honored. The advice depends on why the option is ignored. IgnoredBelowLevel means that highlander would honor it at a
+// higher feature level.
 func findSenderOptionIgnored(l *Observation, report func(api.Problem)) {
 	for _, item := range l.Ignored {
 		if item.Reason == ingest.IgnoredBelowLevel && strings.Contains(item.Name, ":") { // a pair of headers

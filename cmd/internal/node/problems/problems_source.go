@@ -11,7 +11,10 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// findGroupWithoutStandby finds groups in which no other source could take over, although one could before.
+// findGroupWithoutStandby finds groups in which no other source could take over, although one could before. That
+// includes groups that have stopped sending altogether. Critical problems are reported individually, and the others are
+// combined if there are many. While all writes are rejected, it reports nothing, because nobody knows which sources are
+// silent.
 func findGroupWithoutStandby(l *Observation, report func(api.Problem)) {
 	if l.Rejection != nil {
 		return
@@ -49,6 +52,9 @@ func (l *Observation) withUnreachableNodesAdvice(report func(api.Problem)) func(
 	}
 }
 
+// reportWithoutStandby reports at most one problem for a group: it is pinned to a silent source while another one
+// sends, which is critical because nothing is stored; all its sources are silent; or only one still sends. heard lists
+// the sources that send, and missed lists the silent ones that the group usually has.
 func (l *Observation) reportWithoutStandby(g *api.GroupStatus, report func(api.Problem)) {
 	now := l.Now
 	p := api.Problem{Subject: SubjectOf(g.ID(), "")}
@@ -127,7 +133,8 @@ func silentText(sources []string) string {
 	return fmt.Sprintf("%s %s silent", text.List(sources), text.VerbForm(len(sources), "is", "are"))
 }
 
-// findSourcePartial finds current sources that send clearly less than a standby, and sources that lack targets.
+// findSourcePartial finds current sources that send clearly less than a standby, and sources that are missing targets.
+// Sending less is only a symptom, so it is not reported for a group whose cause is already known.
 func findSourcePartial(l *Observation, report func(api.Problem)) {
 	explained := reportLackingSources(l, report)
 	for _, p := range l.Partials {
@@ -150,7 +157,9 @@ const namingAdvice = "Add ?highlander_group=NAME&highlander_source=a to the remo
 // queueWarning is appended to all advice that changes a server's remote_write.
 const queueWarning = " Change a server's remote_write only after it has caught up: Prometheus skips unsent samples."
 
-// findSourceTwice finds several servers that send under the name of one source.
+// findSourceTwice finds several servers that send under the name of one source. highlander takes them for one source,
+// so it cannot deduplicate them. Apart means that they scrape different targets, so they need separate groups rather
+// than separate names.
 func findSourceTwice(l *Observation, report func(api.Problem)) {
 	for _, c := range l.NameConflicts {
 		if c.Unnamed {
@@ -169,7 +178,9 @@ func findSourceTwice(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// findSourceUnnamed finds several servers that send without the name of a source.
+// findSourceUnnamed finds several servers that send without the name of a source. highlander then names sources after
+// their addresses. If c.Source is set, several servers share that address and count as one source. If it is empty, each
+// address is a source of the same group.
 func findSourceUnnamed(l *Observation, report func(api.Problem)) {
 	for _, c := range l.NameConflicts {
 		if !c.Unnamed {

@@ -16,7 +16,9 @@ import (
 const unheld = "unheld"
 
 // findSamplesTooOld finds destinations that refuse samples as too old. The log holds such samples for a replay, and
-// they are lost when that hold ends.
+// they are lost when that hold ends. It reports one problem for each destination: samples are held, and some may be
+// lost already; held samples were lost (isLosing); or samples were dropped without a hold, because of sample_age_limit
+// or a feature level below 2.
 func findSamplesTooOld(l *Observation, report func(api.Problem)) {
 	for _, d := range l.Destinations {
 		dropped, isDropping := l.describeDrops(d.Name, egress.DroppedTooOld)
@@ -72,6 +74,7 @@ func (l *Observation) heldAdvice(name string, held *api.HeldSamples) string {
 	return advice
 }
 
+// describeLost completes a problem from describeDrops for samples that were refused as too old and are no longer held.
 func describeLost(p api.Problem) api.Problem {
 	p.Effect, p.Text = api.DataLost, p.Subject+" has refused samples as too old: they are lost"
 	p.Action = stopLoss(p.Subject, windowAdvice(time.Time{}, time.Time{}))
@@ -94,6 +97,8 @@ func replayAdvice(name string) string {
 		text.Arguments(name))
 }
 
+// stopLoss returns the advice to pause a destination, apply remedy, and resume. While it is paused, its samples wait in
+// the log instead of being refused.
 func stopLoss(name, remedy string) string {
 	return fmt.Sprintf("Stop the loss: `highlander destination pause %s`. %s Then: `highlander destination resume %[1]s`",
 		text.ShellWord(name), remedy)

@@ -15,6 +15,8 @@ import (
 // that applies.
 
 // findSourcesDiffer finds groups whose sources are not replicas of each other, or have different configurations.
+// Strangers are normally stored in full. In a pinned group, or with fill: false, they are discarded, which the second
+// loop reports. If the senders have no names, source_unnamed reports the strangers instead.
 func findSourcesDiffer(l *Observation, report func(api.Problem)) {
 	for i := range l.Fills {
 		switch f := &l.Fills[i]; {
@@ -65,6 +67,7 @@ func abbreviatedList(names []string) string {
 }
 
 // hasUnexamined reports whether samples of a group's standbys were ever discarded without being compared with the log.
+// If so, a problem must not claim that all samples are stored.
 func (l *Observation) hasUnexamined(group fsm.GroupID) bool {
 	return l.CutOff[group].Samples > 0 || slices.ContainsFunc(l.Groups, func(g api.GroupStatus) bool {
 		return g.ID() == group && len(g.StandbySamples.Unexamined) > 0
@@ -73,6 +76,9 @@ func (l *Observation) hasUnexamined(group fsm.GroupID) bool {
 
 const unexaminedText = "Some samples were discarded unexamined"
 
+// describeUnrelatedSources returns the problem for a group whose sources do not look like replicas. The text says what
+// happens to their samples, which depends on how they differ: a standby shares no target with the current source
+// (Strangers), they share almost no series, or each is missing targets of the other.
 func (l *Observation) describeUnrelatedSources(f *ingest.FillStatus) api.Problem {
 	p := api.Problem{Subject: SubjectOf(f.Group, "")}
 	switch {
@@ -185,7 +191,8 @@ func findStandbyWithheld(l *Observation, report func(api.Problem)) {
 }
 
 // describeUnnamedSenders returns the effect of treating unnamed senders as the sources of a group, and what to do about
-// it.
+// it. The cases are, in order: the group has no room for more sources (Crowded); the senders share no targets, and are
+// stored or discarded; they are one server behind several addresses; or they look like a pair.
 func (l *Observation) describeUnnamedSenders(group fsm.GroupID, current string) (effect, action string) {
 	const ownGroups = "Give each server its own group: add ?highlander_group=NAME&highlander_source=a to its remote_write url." +
 		queueWarning

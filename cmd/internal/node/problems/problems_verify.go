@@ -49,6 +49,8 @@ func findVerifyFindings(l *Observation, report func(api.Problem)) {
 	}
 }
 
+// findVerifyOverdue reports destinations for which no scheduled verify run has finished in twice verify.every. Below
+// feature level 7 no run starts at all, so the advice is to upgrade.
 func findVerifyOverdue(l *Observation, report func(api.Problem)) {
 	for _, v := range l.Verifications {
 		if !v.IsOverdue {
@@ -66,6 +68,8 @@ func findVerifyOverdue(l *Observation, report func(api.Problem)) {
 	}
 }
 
+// findGapGivenUp reports one problem for all gaps that the cluster has stopped trying to refill. They now need an
+// operator. The details are those of the last such gap.
 func findGapGivenUp(l *Observation, report func(api.Problem)) {
 	gaps := slices.DeleteFunc(slices.Clone(l.Gaps.Gaps), func(g api.Gap) bool { return !g.IsGivenUp() })
 	if len(gaps) == 0 {
