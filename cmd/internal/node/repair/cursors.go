@@ -26,13 +26,15 @@ func newCursor(old *fsm.Destination, registered uint64) *cursor {
 	return c
 }
 
-// hasPassed reports whether the destination had finished with a batch of the old log.
+// hasPassed reports whether the destination had finished with a batch of the old log. If the batch's group had a lane,
+// that lane must have passed it too.
 func (c *cursor) hasPassed(group fsm.GroupID, index uint64) bool {
 	key, _ := c.old.LaneOf(group)
 	return index <= min(c.old.Cursor, c.old.CursorOf(key))
 }
 
-// isHeld reports whether a batch is within a hold.
+// isHeld reports whether the batch at this index of the old log is within a hold, so that the new log must keep it for
+// a replay too.
 func (c *cursor) isHeld(index uint64) bool {
 	return slices.ContainsFunc(c.old.Holds, func(h fsm.Hold) bool { return span{h.From, h.To}.has(index) })
 }

@@ -14,6 +14,31 @@
 // If the entries that name the destinations are lost, the command asks for the node's --config.file or
 // --remote-write.url. If only one of several is lost, the next start rewrites the log with a backlog for it.
 //
+// # Terms
+//
+//	survey          what can still be read from the damaged directory
+//	state           the replicated state machine (package fsm), which every node builds from the log
+//	exact           describes the survey's state as long as no entry after its snapshot is lost
+//	batch           one log entry with samples of one request
+//	late batch      a batch that enters the log after newer samples of its group, as those of a refill do
+//	group           the sources of one tenant that scrape the same targets; usually an HA pair
+//	source          one Prometheus server, or another remote-write sender
+//	current source  the source of a group whose samples are sent to the storage
+//	switchover      a change of a group's current source, which begins a new epoch
+//	fill            a sample of another source that is stored because the current source has none for that time
+//	pin, promote    commands that make a source current; a pinned source stays current even if it is silent
+//	weight          a source's priority in the choice of the current source
+//	destination     an entry in highlander's remote_write, which writes to one storage
+//	backlog         the samples that a destination has not delivered yet
+//	cursor          a destination's position in the log, which passes a batch when it has finished with it
+//	lane            a separate cursor for a tenant, a group or the late samples; see fsm.Destination.Tenants
+//	dead letter     samples that a storage has refused permanently, kept with the storage's response
+//	replay          sending a part of the log to a destination again
+//	hold            a part of the log that is kept for a replay, because a storage refused its samples as too old
+//	retention       how long, and in how much space, the log keeps delivered samples for replays
+//	gap             a period whose samples are missing. The type gap, however, is a run of lost entries
+//	feature level   the format version that all nodes have agreed on; fsm.Level5 is level 5
+//
 // # Invariants
 //
 //	REP-1  Every intact batch that was accepted is in the new log.

@@ -7,7 +7,8 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// writeGaps restores the list of gaps and the interval of each group, and adds a gap for what the repair has lost.
+// writeGaps restores the list of gaps and the interval of each group, and adds a gap for what the repair has lost. It
+// omits provisional gaps, which have no ID yet. Below feature level 5, the state has no list of gaps.
 func (b *builder) writeGaps(loss datadir.Loss, node string) {
 	if b.old.level < fsm.Level5 {
 		return

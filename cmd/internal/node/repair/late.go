@@ -9,7 +9,9 @@ import (
 // Late batches need no particular order, so undelivered ones are appended to the end of the new log, once for each
 // destination that has not received them.
 
-// keepLate saves an entry of the old log for writeLate if it is an undelivered late batch.
+// keepLate saves an entry of the old log for writeLate if it is an undelivered late batch. It saves one copy for each
+// destination that the batch is meant for and that had not passed it. known is the last index up to which the old state
+// is reliable.
 func (b *builder) keepLate(index uint64, entry []byte) {
 	if kind, err := fsm.PeekKind(entry); err != nil || kind != fsm.KindLateBatch {
 		return

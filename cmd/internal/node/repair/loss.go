@@ -18,8 +18,12 @@ type gap struct {
 	before, after samplePeriod
 }
 
+// recordGap records a run of lost entries, with the timestamps of the last accepted batch before it. The run may be
+// empty; readDir removes those at the end.
 func (s *survey) recordGap(lost span) { s.lost = append(s.lost, gap{span: lost, before: s.newest}) }
 
+// recordBatch remembers the timestamps of an accepted batch. It also gives them to the preceding runs of lost entries
+// that have no later batch yet, so that the missing period can be estimated from both sides.
 func (s *survey) recordBatch(b *fsm.Batch) {
 	if b.Counts.Samples() == 0 {
 		return
@@ -38,6 +42,8 @@ type progress struct {
 	hasLanes bool
 }
 
+// recordMove notes a cursor command that follows a lost entry. It serves only to estimate the loss. If the command
+// involves a lane, the main cursor no longer shows what was delivered.
 func (s *survey) recordMove(d *fsm.Destination, move *fsm.CursorMove) {
 	if move.Apart || len(move.Deferred) > 0 {
 		s.recordLane(d)
@@ -48,10 +54,13 @@ func (s *survey) recordMove(d *fsm.Destination, move *fsm.CursorMove) {
 	s.reached[d.Name] = r
 }
 
+// recordLane notes that a destination has delivered out of order since the lost entry, so that deliveredTo ignores its
+// later cursor commands.
 func (s *survey) recordLane(d *fsm.Destination) { s.reached[d.Name] = progress{hasLanes: true} }
 
 // deliveredTo returns the index up to which a destination had received the log. Lost entries up to that index cost it
-// no samples.
+// no samples. Cursor commands after a lost entry count only if the destination has no lanes, because its main cursor
+// may have left batches to a lane.
 func (s *survey) deliveredTo(d *fsm.Destination) uint64 {
 	lowest, _, _ := d.LowestCursor()
 	if r := s.reached[d.Name]; !r.hasLanes && len(d.Tenants) == 0 {

@@ -37,7 +37,8 @@ type builder struct {
 	err     error // the first error, after which nothing is written
 }
 
-// rebuild writes the new log, which begins with the entry first.
+// rebuild writes the new log, which begins with the entry first. It writes the settings and destinations, then every
+// accepted batch of the old log with the cursor moves that pass it, and finally the sources, late batches and gaps.
 func rebuild(
 	ctx context.Context, old *survey, log *wal.WAL, first *raft.Log, now int64, loss datadir.Loss, node string,
 ) (*builder, error) {
@@ -86,6 +87,7 @@ func (b *builder) require(command any) {
 	}
 }
 
+// commit writes the pending entries to the new log, unless an error has occurred.
 func (b *builder) commit() {
 	if b.err == nil {
 		b.err = b.log.StoreLogs(b.pending)
@@ -93,6 +95,7 @@ func (b *builder) commit() {
 	b.pending, b.bytes = nil, 0
 }
 
+// writeSettings restores the feature level and the retention. They come first, because later entries depend on them.
 func (b *builder) writeSettings() {
 	if b.old.level > 0 {
 		b.require(&fsm.ClusterOp{FeatureLevel: b.old.level, Time: b.now})
@@ -126,6 +129,8 @@ func (b *builder) registeredAt(d *fsm.Destination) int64 {
 	return d.Added
 }
 
+// writeDestinations registers each destination in the new log, and restores its pause, its history of outages and its
+// dead letters. This precedes all batches, so each batch enters every backlog until a cursor passes it.
 func (b *builder) writeDestinations() {
 	for _, name := range slices.Sorted(maps.Keys(b.old.destinations)) {
 		d := b.old.destinations[name]
@@ -156,7 +161,9 @@ func (b *builder) writeLetters(c *cursor, index uint64) {
 	}
 }
 
-// writeBatch appends a batch to the new log. index is its index in the old log.
+// writeBatch appends a batch to the new log. index is its index in the old log. The state accepts only the current
+// source's batches and fills, so it inserts a switchover whenever the source changes, and gives the batch the new log's
+// epoch. A fill that precedes its group's first source is written without a source.
 func (b *builder) writeBatch(index uint64, batch *fsm.Batch) {
 	current, _, hasSource := b.state.Current(batch.Group)
 	switch isFill := batch.Flags&fsm.FlagFill != 0; {
@@ -179,6 +186,7 @@ func (b *builder) writeBatch(index uint64, batch *fsm.Batch) {
 	}
 }
 
+// switchOver writes a switchover that makes to the current source of a group.
 func (b *builder) switchOver(group fsm.GroupID, to string, at int64) {
 	_, epoch, hasSource := b.state.Current(group)
 	reason := fsm.ReasonFirst
@@ -189,7 +197,9 @@ func (b *builder) switchOver(group fsm.GroupID, to string, at int64) {
 }
 
 // passBatch adds the batch that was just written to the cursor's pending move, if the destination had passed that batch
-// in the old log.
+// in the old log. index is the batch's index in the old log. A batch that the main cursor had passed but its lane had
+// not (isOwed) is deferred to that lane again. The samples of any other batch count as held, as dead letters or as
+// delivered, so that the new counters add up.
 func (b *builder) passBatch(c *cursor, index uint64, batch *fsm.Batch) {
 	if index > c.old.Cursor {
 		return
@@ -226,6 +236,7 @@ func (b *builder) moveCursor(c *cursor) {
 	c.next = newMove(c.next.Destination, c.next.To)
 }
 
+// newMove returns an empty cursor move that starts at the index at.
 func newMove(destination string, at uint64) fsm.CursorMove {
 	return fsm.CursorMove{
 		Destination: destination, From: at, To: at, Deferred: map[string]fsm.Backlog{}, Dropped: map[string]uint64{},

@@ -79,7 +79,8 @@ func Run(ctx context.Context, o Options) (result api.Repair, err error) {
 	return result, swap(dir, result.Aside)
 }
 
-// build writes the new files to buildingDir, and commits them by renaming it to builtDir.
+// build writes the new files to buildingDir, and commits them by renaming it to builtDir. Without Force, it refuses a
+// node of a cluster, which should get its data from the others, and a directory without damage.
 func (o *Options) build(ctx context.Context) (api.Repair, error) {
 	dir := o.Config.Storage.Path
 	old, err := readDir(ctx, dir)
@@ -124,7 +125,8 @@ func isUndamaged(dir string, id cluster.Identity, old *survey) bool {
 }
 
 // completeSettings supplies a feature level and a retention if they were lost. Without them, the new log would release
-// the batches that the old log kept for a replay.
+// the batches that the old log kept for a replay. A level of 0 after a lost entry may mean that the entry raised it, so
+// level 2 is assumed unless the configuration forbids it.
 func (o *Options) completeSettings(old *survey) {
 	if !old.isExact && old.level == 0 && o.Config.Cluster.MaxFeatureLevel != 1 {
 		old.level = fsm.Level2
@@ -134,7 +136,9 @@ func (o *Options) completeSettings(old *survey) {
 	}
 }
 
-// completeDestinations adds the destinations and URLs from the configuration that lost entries may have registered.
+// completeDestinations adds the destinations and URLs from the configuration that lost entries may have registered. It
+// returns an error if entries are lost and no destination is known, or if one from a flag has no URL. The new log could
+// not deliver its backlog then.
 func (o *Options) completeDestinations(old *survey) error {
 	for _, r := range o.Config.RemoteWrite {
 		if !old.isExact || o.isSecondPass {
@@ -155,7 +159,8 @@ func (o *Options) completeDestinations(old *survey) error {
 	return nil
 }
 
-// writeDir writes a whole data directory.
+// writeDir writes a whole data directory for a new cluster whose only node is own. It returns the figures for the
+// operator's report.
 func (o *Options) writeDir(ctx context.Context, dir string, own cluster.NodeStatus, old *survey) (result api.Repair, err error) {
 	if err := os.RemoveAll(dir); err != nil { // an interrupted attempt has left it
 		return result, err
@@ -200,6 +205,7 @@ func (o *Options) writeNotes(dir string, old *survey, loss datadir.Loss) error {
 	return writeJSON(filepath.Join(dir, datadir.LossFile), loss)
 }
 
+// writeJSON writes value to a new file, and syncs the file.
 func writeJSON[T datadir.Loss | []string](path string, value T) error {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o640)
 	if err != nil {

@@ -43,7 +43,8 @@ type survey struct {
 	lastTerm     uint64
 }
 
-// readDir reads the newest whole snapshot and all whole entries.
+// readDir reads the newest whole snapshot and all whole entries. It applies the entries after the snapshot to a state,
+// and records which ranges of indexes are lost: between intact entries, before the first one, and after the last one.
 func readDir(ctx context.Context, dir string) (*survey, error) {
 	meta, image, err := cluster.PeekSnapshotMeta(dir)
 	if err != nil {
@@ -103,6 +104,7 @@ func readDir(ctx context.Context, dir string) (*survey, error) {
 	return s, nil
 }
 
+// destinationsInState returns a copy of the state's destinations without their replays, which a repair cancels.
 func (s *survey) destinationsInState() map[string]*fsm.Destination {
 	all := map[string]*fsm.Destination{}
 	for _, d := range s.state.Destinations() {
@@ -122,6 +124,8 @@ func (s *survey) leaveState() {
 	}
 }
 
+// read processes one intact entry. It applies a command that the snapshot does not include yet. Older commands are
+// examined too, because their batches may still be undelivered.
 func (s *survey) read(e wal.Entry) {
 	var response any
 	if e.Index > s.snapshot && e.Type == raft.LogCommand {
@@ -135,6 +139,10 @@ func (s *survey) read(e wal.Entry) {
 	}
 }
 
+// readCommand collects what the rebuild needs from a command. For a batch, that is whether it was accepted, and the
+// lowest feature level that its format needs, in case the entry that raised the level is lost. Other commands matter
+// only after a lost entry, when the state no longer tracks the destinations reliably. response is the state's response
+// to the command, or nil if it was not applied.
 func (s *survey) readCommand(e wal.Entry, response any) {
 	if b, err := fsm.DecodeBatch(e.Data); err == nil {
 		if !s.wasAccepted(e.Index, &b, response) {
@@ -198,6 +206,8 @@ func (s *survey) destination(name string) *fsm.Destination {
 	return s.destinations[name]
 }
 
+// changeDestination applies a command about a destination that follows a lost entry. The default case is pause or
+// resume.
 func (s *survey) changeDestination(o *fsm.DestinationOp) {
 	switch o.Op {
 	case fsm.OpForget:
