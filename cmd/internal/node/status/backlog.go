@@ -37,6 +37,8 @@ func (r *Reporter) oldestWaitingSample(d *fsm.Destination) time.Time {
 	}
 }
 
+// describeOvertaken describes the part of a backlog that newer samples have overtaken because of newest_first, or
+// returns nil. While the destination is up, it estimates how long sending that part will take.
 func describeOvertaken(o *egress.Overtaken, d *api.DestinationStatus, now time.Time) *api.Overtaken {
 	if o == nil {
 		return nil

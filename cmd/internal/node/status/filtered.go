@@ -19,6 +19,8 @@ type filterStreak struct {
 	first, last      time.Time // when samples were filtered after the last one that passed; zero if none were
 }
 
+// update returns the streaks after the counters were read again. passed counts the samples that have left the backlog
+// in any way other than relabelling. A streak grows while only filtered rises, and ends when passed changes.
 func (known filterStreaks) update(destinations []fsm.Destination, now time.Time) filterStreaks {
 	next := make(filterStreaks, len(destinations))
 	for i := range destinations {

@@ -49,6 +49,7 @@ func NewFinder(reporter *Reporter, web *port.Port) *Finder {
 	return f
 }
 
+// readLoss reads which samples the last repair of this node's log could not save, if any.
 func (f *Finder) readLoss() {
 	var err error
 	if f.loss, err = datadir.ReadLoss(f.deps.Config().Storage.Path); err != nil {
@@ -72,8 +73,9 @@ func (f *Finder) Run(ctx context.Context) error {
 	return nil
 }
 
-// Update looks for problems now. It updates the list of problems, the plots and events of the status page, and the report that other nodes
-// read.
+// Update looks for problems now. It updates the list of problems, the plots and events of the status page, and the
+// report that other nodes read. The leader computes the list for the whole cluster, and a follower copies it. A node
+// without a leader lists its own problems, and why it has no leader.
 func (f *Finder) Update() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -121,6 +123,8 @@ func (f *Finder) Update() {
 // when. Every node keeps these times, so that a new leader knows them.
 func (f *Finder) UnconfiguredSince() map[string]time.Time { return f.unconfigured.Load() }
 
+// recordUnconfigured updates the result of UnconfiguredSince. A destination keeps the time at which it was first found
+// missing from the configuration, until it is configured again or forgotten.
 func (f *Finder) recordUnconfigured(destinations []fsm.Destination, now time.Time) {
 	known, next := f.unconfigured.Load(), map[string]time.Time{}
 	for _, d := range destinations {
@@ -144,7 +148,8 @@ func (f *Finder) recordFeatureLevel(level uint64, now time.Time) {
 	f.reporter.history.AddNote(now, fmt.Sprintf("The feature level has risen from %d to %d: you can no longer roll back to a release without it", *before, level))
 }
 
-// isHealthy reports whether subject is a reachable node, or a destination that accepts samples.
+// isHealthy reports whether subject is a reachable node, or a destination that accepts samples. The end of a problem is
+// logged as a recovery only in that case, because a problem also ends when its subject is removed.
 func (f *Finder) isHealthy(subject string) bool {
 	return f.reporter.view.Load().destinations[subject].State == egress.Up ||
 		slices.ContainsFunc(f.deps.Node.Nodes(), func(m cluster.NodeStatus) bool { return m.Name == subject && m.Reachable })

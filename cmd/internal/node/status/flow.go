@@ -49,7 +49,9 @@ func newFlowMeter() flowMeter {
 	}
 }
 
-// measure computes the rates from the counters in the replicated state.
+// measure computes the rates from the counters in the replicated state. It also estimates how long an outage of the
+// destinations the log could buffer (cover), from the highest rate of incoming samples and the bytes that a sample
+// takes in a backlog.
 func (m *flowMeter) measure(r *Reporter, groups []fsm.Group, destinations []fsm.Destination, now time.Time) (f flow) {
 	accepted, delivered, inflow := make(map[fsm.GroupID]uint64, len(groups)), map[string]uint64{}, map[string]uint64{}
 	for i := range groups {

@@ -22,6 +22,8 @@ func (r *Reporter) summarizeGaps() *api.GapSummary {
 	return api.SummarizeGaps(records, since, r.deps.Now())
 }
 
+// sendGaps sends the numbers of gaps by state, of those that automatic refill has given up, and of those that are a
+// problem, by group, destination and cause.
 func (m scrape) sendGaps(list api.GapList, now time.Time) {
 	type class struct{ tenant, group, destination, cause string }
 	states := map[string]int{api.GapOpen: 0, api.GapClosed: 0, api.GapAcknowledged: 0}

@@ -28,7 +28,8 @@ func (r *Reporter) deliveryStatus() []egress.Status {
 
 // continueOutage keeps a destination in its outage if the replicated history shows that the outage is ongoing. A new
 // leader has sent nothing yet, so its egress would report the destination as up, and would later date the outage from
-// its own first failure.
+// its own first failure. lastState is the state in the previous view. It tells whether the destination was blocked or
+// retrying, which the history does not record.
 func continueOutage(s *egress.Status, history fsm.DeliveryHistory, lastState string) {
 	outage, isOpen := uptime.OpenOutage(history)
 	if !isOpen {
@@ -46,7 +47,8 @@ func continueOutage(s *egress.Status, history fsm.DeliveryHistory, lastState str
 	}
 }
 
-// continueState keeps the start time of a state that has not changed. last is empty after a restart of all nodes.
+// continueState keeps the start time of a state that has not changed. last is empty after a restart of all nodes. A new
+// leader would otherwise date every state from its own election.
 func continueState(s *egress.Status, last *api.DestinationStatus) {
 	isSame := last.State == s.State && last.URL == s.URL
 	if isSame && !last.Since.IsZero() && (s.Since.IsZero() || last.Since.Before(s.Since)) {
@@ -66,7 +68,8 @@ type missedScrapes struct {
 	own   uint64 // the part of total that the present table of this node has counted
 }
 
-// with returns the count updated from the group's fill status.
+// with returns the count plus the scrapes that this leader's table of the group's series has found missing since the
+// last view. Each table counts from 0, whereas the total continues across tables and leaders.
 func (m missedScrapes) with(table *ingest.FillStatus) missedScrapes {
 	if table.MissedScrapes < m.own { // it is a new table
 		m.own = 0
@@ -79,7 +82,8 @@ func (m missedScrapes) with(table *ingest.FillStatus) missedScrapes {
 	return m
 }
 
-// recordCounted records that the view's totals already include the missed scrapes in these tables.
+// recordCounted records that the view's totals already include the missed scrapes in these tables. Otherwise the next
+// status would add them a second time.
 func (v *leaderView) recordCounted(tables []ingest.FillStatus) {
 	for i := range tables {
 		if m, isKnown := v.missed[tables[i].Group]; isKnown {
@@ -91,7 +95,8 @@ func (v *leaderView) recordCounted(tables []ingest.FillStatus) {
 
 // newestSampleOf returns the time of a source's newest sample. Until this leader has decoded a standby's samples,
 // ingest knows only its newest stored sample. In that case the time inherited from the previous leader is used if it is
-// more recent.
+// more recent. seen is the time that ingest knows, in Unix milliseconds. It comes from decoded samples if the source is
+// current, or if it is newer than what the state has stored.
 func newestSampleOf(group *fsm.Group, source string, seen int64, inherited time.Time) time.Time {
 	newest, stored := timeOf(seen), group.FindSource(source)
 	isDecoded := source == group.Current || stored == nil || seen > stored.Newest

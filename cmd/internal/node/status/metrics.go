@@ -75,6 +75,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 		gauge("build_info", "A metric with a constant 1, labeled by version, revision, branch, Go version and platform of this build.", 1)
 }
 
+// sendGroup sends the metrics of a group and its sources. The paths of a server are added up under the server's name.
 func (m scrape) sendGroup(g *fsm.Group, sources []api.SourceStatus) {
 	group := m.withLabel("tenant", g.ID.Tenant).withLabel("group", g.ID.Name)
 	group.counter("group_samples_accepted_total", "Samples that were accepted for delivery.", g.Samples.Accepted)

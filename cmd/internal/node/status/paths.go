@@ -81,6 +81,8 @@ func markSilentPaths(servers []api.SourceStatus, now time.Time) []api.SourceStat
 	return servers
 }
 
+// addPath adds a path's counters to its server, extends the server's times to include the path's, and lists the path
+// under the server.
 func addPath(server, path *api.SourceStatus) {
 	server.Received += path.Received
 	server.Filled += path.Filled

@@ -1,5 +1,34 @@
 // Package status collects what a node observes, and is the only owner of the result. Reporter builds the status
 // document, Finder keeps its problems and history up to date, and the collector exposes the same facts as metrics.
+//
+// # Terms
+//
+//	state           the replicated state machine (package fsm), which every node builds from the log
+//	view            what only the leader observes about sources and destinations, which followers copy
+//	stale           describes a status document that no leader with a majority has confirmed
+//	problem         a condition that needs an operator's attention, as `highlander status` lists it
+//	log             the Raft log, which holds the accepted samples until they are delivered
+//	batch           one log entry with samples of one request
+//	group           the sources of one tenant that scrape the same targets; usually an HA pair
+//	source          one Prometheus server, or another remote-write sender
+//	current source  the source of a group whose samples are sent to the storage
+//	standby         any other source of the group; its recent requests are buffered
+//	silent          describes a source that has sent nothing for much longer than usual
+//	switchover      a change of a group's current source
+//	path            one remote_write entry of a server that has one for each node. The state treats it as a source
+//	fill            a standby's sample that is stored because the current source has none for that time
+//	table           the leader's record of a group's series, with which it finds fills
+//	destination     an entry in highlander's remote_write, which writes to one storage
+//	backlog         the samples that a destination has not delivered yet
+//	cursor          a destination's position in the log
+//	overtaken       describes a part of a backlog that newest_first has sent newer samples ahead of
+//	replay          sending a part of the log to a destination again
+//	held samples    samples that a storage has refused as too old, which stay in the log for a replay
+//	gap             a period whose samples are missing for a whole group or destination
+//	refill          reading a missing period from the Prometheus servers' own databases, and delivering it
+//	verify          the command that compares a storage with the Prometheus servers
+//	feature level   the format version that all nodes have agreed on; fsm.Level5 is level 5
+//	ingest, egress  the packages that receive samples from sources, and that deliver them to destinations
 package status
 
 import (
@@ -237,6 +266,7 @@ type sourceID struct {
 	name  string
 }
 
+// newView builds a view from the parts of a status document. problems is nil on the leader, which keeps its own list.
 func newView(groups []api.GroupStatus, destinations []api.DestinationStatus, problems []api.Problem) leaderView {
 	v := leaderView{problems: problems, sources: map[sourceID]api.SourceStatus{}, destinations: map[string]api.DestinationStatus{}}
 	v.missed = map[fsm.GroupID]missedScrapes{}
@@ -268,7 +298,8 @@ func describeMembers(members []cluster.NodeStatus) []api.MemberStatus {
 }
 
 // groupStatus describes the groups. It omits groups without samples, because metadata that names no group creates the
-// default group.
+// default group. tables has the leader's findings from comparing the sources of each group, such as missed scrapes and
+// missing targets.
 func (r *Reporter) groupStatus(groups []fsm.Group, tables []ingest.FillStatus) []api.GroupStatus {
 	groups = slices.DeleteFunc(groups, func(g fsm.Group) bool { return g.Current == "" && g.Samples.Received == 0 })
 	list, fills := make([]api.GroupStatus, len(groups)), map[fsm.GroupID]ingest.FillStatus{}
@@ -307,7 +338,9 @@ func (r *Reporter) groupStatus(groups []fsm.Group, tables []ingest.FillStatus) [
 	return list
 }
 
-// SourceStatus joins the replicated state of a group's sources with the leader's observations.
+// SourceStatus joins the replicated state of a group's sources with the leader's observations. It starts from the last
+// view, which may come from another leader, and overwrites it with what this node's ingest has seen itself. The result
+// has one entry for each server, with its paths listed below it.
 func (r *Reporter) SourceStatus(group fsm.Group) []api.SourceStatus {
 	list := []api.SourceStatus{}
 	at := map[string]int{}
@@ -360,7 +393,9 @@ func timeOf(ms int64) time.Time {
 	return time.UnixMilli(ms).UTC()
 }
 
-// destinationStatus joins the replicated state of the destinations with the leader's observations.
+// destinationStatus joins the replicated state of the destinations with the leader's observations. The leader takes the
+// state of delivery from its own egress, and keeps the previous speeds until it has measured new ones. A follower takes
+// it from the leader's view, if that has the destination (told).
 func (r *Reporter) destinationStatus() []api.DestinationStatus {
 	list, view := []api.DestinationStatus{}, r.view.Load()
 	for _, own := range r.deliveryStatus() {
@@ -430,7 +465,8 @@ func (r *Reporter) HeldLevel() (p api.Problem, isHeld bool) {
 	return problems.DescribeHeldLevel(r.deps.State.FeatureLevel(), r.deps.Node.Nodes(), r.deps.Version)
 }
 
-// NodeInfo returns this node's report for the other nodes.
+// NodeInfo returns this node's report for the other nodes. IsWarm tells them that this node's tables of series are up
+// to date, so a transfer of leadership should prefer it. Extra carries the node's own problems.
 func (r *Reporter) NodeInfo() cluster.Info {
 	room := r.deps.Storage.State()
 	info := cluster.Info{

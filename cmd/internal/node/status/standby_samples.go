@@ -9,7 +9,8 @@ import (
 	"github.com/highlander-io/highlander/ingest"
 )
 
-// describeStandbys adds to a group's status what has become of its standbys' samples, and which targets are their own.
+// describeStandbys adds to a group's status what has become of its standbys' samples, the group's slowest job, and its
+// own targets: jobs in which each server has one target that the other does not, such as the server itself.
 func describeStandbys(status *api.GroupStatus, g *fsm.Group, table *ingest.FillStatus) {
 	s := &g.StandbySamples
 	status.StandbySamples = api.StandbySamples{

@@ -14,6 +14,8 @@ func (r *Reporter) unattendedWith(destinations []api.DestinationStatus) *unatten
 	return &unattended.Facts{Now: r.deps.Now(), Started: r.started, Config: r.deps.Config(), State: r.deps.State, Destinations: destinations}
 }
 
+// sendVerifications sends the metrics of verify and automatic refill. Every destination gets them, with zeros if
+// neither has run.
 func (m scrape) sendVerifications(f *unattended.Facts) {
 	byName := map[string]api.Verification{}
 	for _, v := range f.Verifications() {
