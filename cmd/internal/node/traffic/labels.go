@@ -22,7 +22,9 @@ const (
 	labelSearchesMax = 16
 )
 
-// largestLabel returns the label with the most values among the series of one metric, or nil.
+// largestLabel returns the label with the most values among the series of one metric, or nil. It reads the log again
+// for the series that f selects, and caches the result in the reading. After labelSearchesMax different filters, it
+// returns nil for new ones.
 func (m *Meter) largestLabel(r *reading, f filter) *api.TopLabel {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -58,6 +60,8 @@ type labelCount struct {
 
 func (c *labelCount) isFull() bool { return c.bytes >= valuesBytesMax }
 
+// add counts those label values of a series that it has not seen yet, except for the metric name. It remembers only
+// hashes, and stops counting at valuesBytesMax.
 func (c *labelCount) add(labels []wire.Label) {
 	for _, l := range labels {
 		hash := xxh3.HashStringSeed(l.Value, xxh3.HashString(l.Name))
@@ -73,6 +77,8 @@ func (c *labelCount) add(labels []wire.Label) {
 	}
 }
 
+// largest returns the label with the most values, or nil. Its count is marked as a lower bound if only a part of the
+// entries was read (isPart), or if the memory limit was reached.
 func (c *labelCount) largest(isPart bool) (found *api.TopLabel) {
 	for name, values := range c.values {
 		if found == nil || values > found.Values || values == found.Values && name < found.Name {

@@ -1,6 +1,18 @@
 // Package traffic measures what the log receives. Meter reads a bounded part of the recent log on demand, so it adds no
 // cost to the write path. The result is a reading, which has the samples, bytes and series for each line: a combination
 // of group, job and metric name. Rates turns replicated counters into rates.
+//
+// # Terms
+//
+//	log         the Raft log, which holds the accepted samples until they are delivered
+//	batch       one log entry with samples of one request
+//	group       the Prometheus servers of one tenant that scrape the same targets, usually an HA pair
+//	period      the last minute, which a reading describes
+//	amount      the samples, bytes, series and new series of a line, or of several
+//	new series  a series that occurs in the period, but not in the period before it
+//	pass        one walk over the end of the log, which may read only a sample of its entries
+//	backlog     the samples in the log that are not delivered to a storage yet
+//	log clock   the latest time at which any batch was written
 package traffic
 
 import (

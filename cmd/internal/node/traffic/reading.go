@@ -102,7 +102,7 @@ func (m *Meter) read(now time.Time, progress func(float64)) *reading {
 }
 
 // addEarlierSeries records the series of the previous period, and reports whether it found all of them. A series that
-// it missed would wrongly count as new.
+// it missed would wrongly count as new. That is also the case if the log does not reach back two periods.
 func (c *counter) addEarlierSeries(p *pass) (isWhole bool) {
 	if p.entries > uint64(p.entriesMax) {
 		return false
@@ -142,7 +142,9 @@ func (c *counter) addBatch(b *fsm.Batch) int {
 	return size
 }
 
-// countSeries counts series i of the scanned batch unless it is counted already, and returns the number of its line.
+// countSeries counts series i of the scanned batch unless it is counted already, and returns the number of its line. A
+// series that has only a stale marker is not counted. In a sampled set, a series in the sample stands for weight()
+// series, and one outside it (entry is nil) for none.
 func (c *counter) countSeries(b *fsm.Batch, i int, salt uint64) int {
 	if !isActive(&c.request.Series[i]) {
 		return c.numberOf(c.readLine(b, i))

@@ -60,6 +60,8 @@ func (m *Meter) await(ctx context.Context, wantsFresh bool) (r *reading, progres
 	return s.last, 1
 }
 
+// isRecent reports whether the last reading can be reused. It can for keepFor, and unless wantsFresh is set, until the
+// rest after an expensive reading is over. An empty reading is never reused. s.mu must be held.
 func (s *readings) isRecent(wantsFresh bool) bool {
 	if s.last == nil || s.last.total.samples == 0 {
 		return false
@@ -68,6 +70,8 @@ func (s *readings) isRecent(wantsFresh bool) bool {
 	return age < keepFor || age < s.rest && !wantsFresh
 }
 
+// refresh makes a new reading, publishes it, and wakes the callers of await. The longer that took, the longer the
+// reading is reused.
 func (m *Meter) refresh(now time.Time) {
 	s, began := &m.readings, time.Now()
 	r := m.read(now, func(progress float64) {
@@ -85,6 +89,7 @@ func (m *Meter) refresh(now time.Time) {
 	time.AfterFunc(s.rest+showFor, s.forgetIfOld)
 }
 
+// forgetIfOld frees the memory of the last reading, unless a newer one has replaced it since the timer was set.
 func (s *readings) forgetIfOld() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -28,9 +28,12 @@ func (e *seriesEntry) setLine(n int) { *e = *e&^lineMask | seriesEntry(n) }
 // weight returns how many series each series in the sample represents.
 func (s *seriesSet) weight() int { return 1 << s.halved }
 
+// isInSample reports whether a hash starts with s.halved one bits. Before the first halving, that is true for every
+// hash.
 func (s *seriesSet) isInSample(hash uint64) bool { return ^hash>>(64-s.halved) == 0 }
 
-// add returns the entry of a series, which is valid until the next call, or nil if the series is not in the sample.
+// add returns the entry of a series, which is valid until the next call, or nil if the series is not in the sample. At
+// its limit, the set first halves its sample. A new entry has noLine as its line.
 func (s *seriesSet) add(hash uint64) (e *seriesEntry, isNew bool) {
 	switch {
 	case s.len >= s.limit:
@@ -51,6 +54,8 @@ func (s *seriesSet) add(hash uint64) (e *seriesEntry, isNew bool) {
 	return e, true
 }
 
+// placeOf returns the slot that holds a hash, or else the free slot in which it belongs. It compares only the bits
+// above the line number.
 func (s *seriesSet) placeOf(hash uint64) *seriesEntry {
 	key, mask := hash>>lineBits, uint64(len(s.entries)-1)
 	i := key & mask
@@ -60,6 +65,7 @@ func (s *seriesSet) placeOf(hash uint64) *seriesEntry {
 	return &s.entries[i]
 }
 
+// rebuild moves the entries into a new table with size slots, and drops those that are no longer in the sample.
 func (s *seriesSet) rebuild(size int) {
 	old := s.entries
 	s.entries = make([]seriesEntry, size)

@@ -27,6 +27,8 @@ func (f filter) hasGroup(id fsm.GroupID) bool {
 	return f.matches("tenant", id.Tenant) && f.matches("group", id.Name)
 }
 
+// has reports whether the filter selects a line. The job of a line without a metric name is unknown rather than empty,
+// so no filter by job selects it.
 func (f filter) has(l line) bool {
 	if l.metric == "" && len(f["job"]) > 0 {
 		return false
@@ -66,6 +68,8 @@ func (m *Meter) topOrProgress(ctx context.Context, query url.Values, limit int) 
 	return m.describe(r, query, limit)
 }
 
+// describe adds up the lines that the query selects by group, job and metric name, and returns the largest limit of
+// each. For a query about one metric, it also finds the label with the most values.
 func (m *Meter) describe(r *reading, query url.Values, limit int) api.Top {
 	var selected amount
 	groups, jobs, metrics := sums{}, sums{}, sums{}
@@ -101,6 +105,8 @@ type sums map[fsm.GroupID]amount
 
 func (s sums) add(name fsm.GroupID, a amount) { s[name] = s[name].plus(a) }
 
+// describe converts an amount to rates, and to a share of the reading's bytes. It omits the number of new series if the
+// previous period could not be read completely.
 func (r *reading) describe(a amount) api.Traffic {
 	t := api.Traffic{
 		SamplesPerSecond: a.samples * r.perSecond, BytesPerSecond: a.bytes * r.perSecond,
@@ -112,6 +118,8 @@ func (r *reading) describe(a amount) api.Traffic {
 	return t
 }
 
+// listLargest returns the largest limit entries of s. They are sorted by new series or by series if by says so, and
+// otherwise, or if those are equal, by bytes.
 func (r *reading) listLargest(s sums, by string, limit int) []api.TopLine {
 	list := make([]api.TopLine, 0, len(s))
 	for name, a := range s {
