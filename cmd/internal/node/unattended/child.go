@@ -76,6 +76,8 @@ var (
 	traceFrame  = regexp.MustCompile(`^\t.*/(cmd/[\w/]{1,200}\.go:\d+)`)
 )
 
+// Write scans the output line by line for a Go stack trace, and remembers the first frame below cmd/. It keeps at most
+// lineMax bytes of a line, which may arrive in several calls.
 func (c *crashTrace) Write(output []byte) (int, error) {
 	const lineMax = 1 << 10
 	for part := range bytes.Lines(output) {

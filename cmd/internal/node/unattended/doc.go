@@ -11,6 +11,24 @@
 //	pause.go       backoff after runs that make no progress
 //	child.go       one command as a child process
 //
+// # Terms
+//
+//	group                the Prometheus servers of one tenant that scrape the same targets, usually an HA pair
+//	destination          an entry in highlander's remote_write, which writes to one storage
+//	default destination  the first destination with a query URL
+//	gap                  a period whose samples are missing for a whole group or destination
+//	inherited gap        a destination's gap that remains after its group's gap was refilled elsewhere
+//	refill               reading a missing period from the Prometheus servers' own databases, and delivering it
+//	lease                the exclusive right of one refill run to write to a group
+//	run                  one execution of refill or verify as a child process
+//	attempt              a refill run that did not just have to wait. A gap gets at most attemptsMax
+//	record               what the replicated state stores about the runs for a gap (fsm.GapAttempts)
+//	given up             describes a gap for which no further run is started
+//	verify               the command that compares a storage with the Prometheus servers
+//	finding              a difference that verify has found; it is open until it is resolved or acknowledged
+//	proof                the accumulated results of verify for one destination
+//	feature level        the format version that all nodes have agreed on; fsm.Level5 is level 5
+//
 // # Invariants
 //
 //	UNA-1  With both keys off, or below feature level 7, no process is started.

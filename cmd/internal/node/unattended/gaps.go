@@ -45,7 +45,8 @@ func (f *Facts) Gaps() api.GapList {
 	return list
 }
 
-// isAffectedBy reports whether the destination should have had the samples of a gap.
+// isAffectedBy reports whether the destination should have had the samples of a gap. That is true for its own gaps, and
+// for a group's gap that ended after s.since.
 func (s *storageFacts) isAffectedBy(g *api.Gap) bool {
 	if g.Destination != "" {
 		return g.Destination == s.name
@@ -53,7 +54,8 @@ func (s *storageFacts) isAffectedBy(g *api.Gap) bool {
 	return g.To.UnixMilli() > s.since
 }
 
-// hasLevelFor reports whether the cluster's feature level is high enough to record the refill attempts for g.
+// hasLevelFor reports whether the cluster's feature level is high enough to record the refill attempts for g. Level 7
+// has one record for each gap of a group, which serves the default destination. All other records need level 9.
 func (s *storageFacts) hasLevelFor(g *api.Gap) bool {
 	if s.isDefault && g.Destination == "" {
 		return s.State.FeatureLevel() >= fsm.Level7
@@ -62,7 +64,11 @@ func (s *storageFacts) hasLevelFor(g *api.Gap) bool {
 }
 
 // judgeGap returns the state of the automatic refill of g at this destination, and whether a run is due. The state is
-// nil if automatic refills do not apply to g.
+// nil if automatic refills do not apply to g. They apply only to gaps that highlander itself has caused, and not to one
+// that was already closed or too old before anything was recorded for it (past.Gap is 0). A gap is given up after
+// attemptsMax attempts, after gapAgeMax, or if a retry cannot help: the labels have changed, or the samples are outside
+// the storage's out-of-order window. Otherwise a run is due once retryAfter has passed since the last attempt, and
+// nothing else is in the way.
 func (s *storageFacts) judgeGap(g *api.Gap) (_ *api.GapRefill, isDue bool) {
 	past := s.attempts[g.ID]
 	r := &api.GapRefill{Destination: s.name, Attempts: past.Count}
@@ -91,8 +97,9 @@ func (s *storageFacts) judgeGap(g *api.Gap) (_ *api.GapRefill, isDue bool) {
 	return r, false
 }
 
-// findObstacle returns what the refill of g has to wait for, or "". It checks only what a node knows
-// without calling a server.
+// findObstacle returns what the refill of g has to wait for, or "". It checks only what a node knows without calling a
+// server. A refill waits for the feature level, for the sources to send the samples themselves, for the destination to
+// deliver its backlog, and for another refill of the same group.
 func (s *storageFacts) findObstacle(g *api.Gap) api.RefillReason {
 	switch d := s.destination(s.name); {
 	case !s.hasLevelFor(g):
@@ -112,6 +119,7 @@ func groupOf(g *api.Gap) fsm.GroupID { return fsm.GroupID{Tenant: g.Tenant, Name
 // failureSeparator separates the reason from the failure message in fsm.GapAttempts.Reason.
 const failureSeparator = ": "
 
+// reasonOf splits the stored outcome of the last run into its reason and the optional failure message.
 func reasonOf(record fsm.GapAttempts) (_ api.RefillReason, failure string) {
 	reason, failure, _ := strings.Cut(record.Reason, failureSeparator)
 	return api.RefillReason(reason), failure
@@ -144,7 +152,9 @@ func (s *storageFacts) isRefilled(g *api.Gap) bool {
 }
 
 // begin returns the record for a run that is starting. The run may send samples only if MayResume is set, because
-// samples from a finished run or a manual refill may be stored even though no query returns them.
+// samples from a finished run or a manual refill may be stored even though no query returns them. So it is never set
+// once the storage has confirmed all samples of a run (HasSentAll). Until then, it is set if an unfinished run is being
+// resumed, or if no refill has covered the gap yet. The first run on an inherited gap continues from its parent.
 func (s *storageFacts) begin(g *api.Gap, record fsm.GapAttempts) fsm.GapAttempts {
 	if record.Reason == "" {
 		record.MayResume, record.HasSentAll = s.progressOfParent(g)
@@ -157,6 +167,7 @@ func (s *storageFacts) begin(g *api.Gap, record fsm.GapAttempts) fsm.GapAttempts
 }
 
 // progressOfParent returns the refill progress of this destination on the group-wide gap from which g was inherited.
+// Without it, the destination could be sent the same samples again under the new gap's ID.
 func (s *storageFacts) progressOfParent(g *api.Gap) (mayResume, hasSentAll bool) {
 	for _, parent := range s.listGaps().Gaps {
 		if record := s.attempts[parent.ID]; g.IsInheritedFrom(&parent) {
@@ -167,7 +178,8 @@ func (s *storageFacts) progressOfParent(g *api.Gap) (mayResume, hasSentAll bool)
 	return mayResume, hasSentAll
 }
 
-// end returns the record updated with the outcome of a run.
+// end returns the record updated with the outcome of a run. MayResume stays set only if the gap now counts as refilled.
+// Otherwise begin allows the next run to send anyway. The failure message can be stored only from feature level 8 on.
 func (s *storageFacts) end(g *api.Gap, record fsm.GapAttempts, attempt api.Attempt) fsm.GapAttempts {
 	if isAttempt(attempt.Reason) {
 		record.Count++

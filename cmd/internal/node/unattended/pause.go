@@ -12,8 +12,11 @@ type pause struct {
 	began  time.Time
 }
 
+// isOver reports whether the pause has passed. Work is checked only every checkEvery, so it allows half of that as
+// tolerance: otherwise a pause would often last one check longer. The zero pause is always over.
 func (p pause) isOver() bool { return time.Since(p.began) >= p.length-checkEvery/2 }
 
+// next returns a pause that starts now and is twice as long as p, but between first and longest.
 func (p pause) next(first, longest time.Duration) pause {
 	return pause{min(max(2*p.length, first), longest), time.Now()}
 }

@@ -12,6 +12,8 @@ import (
 
 func (w *worker) storage() *storageFacts { return w.Facts().storage(w.destination) }
 
+// refillGaps refills the open gaps that are due at this worker's destination, one after another, if verify.refill_gaps
+// is set. It forgets the backoff of gaps that no longer need a refill.
 func (w *worker) refillGaps(ctx context.Context) error {
 	s := w.storage()
 	if !s.Config.Verify.RefillGaps {
@@ -29,8 +31,8 @@ func (w *worker) refillGaps(ctx context.Context) error {
 	return nil
 }
 
-// refillIfDue refills a gap if it is due. It reloads the gap first, because the preceding runs may have
-// taken a long time.
+// refillIfDue refills a gap if it is due. It reloads the gap first, because the preceding runs may have taken a long
+// time. If the gap has to wait and has no record yet, it commits an empty one.
 func (w *worker) refillIfDue(ctx context.Context, id uint64) error {
 	s := w.storage()
 	gaps := s.listGaps().Gaps
@@ -48,6 +50,8 @@ func (w *worker) refillIfDue(ctx context.Context, id uint64) error {
 	return nil
 }
 
+// refill runs the refill command for g, and records its start and its outcome. past is the record of the earlier runs.
+// A run that may not send ends with RefillNotShown if it finds missing samples.
 func (w *worker) refill(ctx context.Context, g *api.Gap, past fsm.GapAttempts) error {
 	// A run that may send samples must be recorded in the replicated state first. To avoid that while a gap is waiting,
 	// first use a run that cannot send to check whether the gap still has to wait.
@@ -71,6 +75,8 @@ func (w *worker) refill(ctx context.Context, g *api.Gap, past fsm.GapAttempts) e
 	return w.endRefill(ctx, g, record, attempt)
 }
 
+// runRefill runs `highlander refill` for one gap. Without maySend, the command only checks what is missing. A run that
+// reports no reason, for example after a crash, counts as failed.
 func (w *worker) runRefill(ctx context.Context, g *api.Gap, maySend bool) (api.Attempt, error) {
 	attempt, err := w.run(ctx, "refill", fmt.Sprint("--gap=", g.ID), "--destination="+w.destination,
 		fmt.Sprint("--send-nothing=", !maySend))
@@ -78,6 +84,8 @@ func (w *worker) runRefill(ctx context.Context, g *api.Gap, maySend bool) (api.A
 	return attempt, err
 }
 
+// endRefill records the outcome of a run. If the run found that it must wait, the pause before the next one grows. If
+// only the time of the record would change, nothing is logged or committed.
 func (w *worker) endRefill(ctx context.Context, g *api.Gap, past fsm.GapAttempts, attempt api.Attempt) error {
 	if isWaiting(attempt.Reason) {
 		w.backoff.gaps[g.ID] = w.backoff.gaps[g.ID].next(checkEvery, pauseMax)
@@ -92,6 +100,8 @@ func (w *worker) endRefill(ctx context.Context, g *api.Gap, past fsm.GapAttempts
 	return w.commitAttempts(ctx, record)
 }
 
+// commitAttempts writes a record to the replicated state. From feature level 9 on, it is stored for this destination.
+// Below that, there is only one record for each gap.
 func (w *worker) commitAttempts(ctx context.Context, record fsm.GapAttempts) error {
 	if w.Facts().State.FeatureLevel() < fsm.Level9 {
 		return w.CommitAttempts(ctx, &record)

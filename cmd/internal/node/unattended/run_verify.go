@@ -13,7 +13,8 @@ import (
 // recheckPauseMax is the longest pause between two rechecks of findings that stay open.
 const recheckPauseMax = 6 * time.Hour
 
-// verify starts the scheduled run if it is due, and otherwise rechecks open findings.
+// verify starts the scheduled run if it is due, and otherwise rechecks open findings. If the run fails, or finds that
+// samples are still on their way (AwaitedTo is after CheckedTo), the pause before the next run grows.
 func (w *worker) verify(ctx context.Context) error {
 	f := w.Facts()
 	if !f.mayVerify(w.destination) || ctx.Err() != nil {
@@ -36,7 +37,8 @@ func (w *worker) verify(ctx context.Context) error {
 }
 
 // recheckFindings rechecks one part of the open findings, taking the parts in turn. A replay or a late shard may have
-// delivered the missing samples in the meantime.
+// delivered the missing samples in the meantime. The pause between rechecks doubles while they resolve nothing, and
+// starts over with a new finding.
 func (w *worker) recheckFindings(ctx context.Context, f *Facts, p *proof.Proof) error {
 	looks := p.Rechecks(f.knownPeriod(w.destination))
 	if len(looks) == 0 || f.State.FeatureLevel() < fsm.Level8 {

@@ -78,6 +78,8 @@ type backoff struct {
 
 var errReloaded = errors.New("the verify configuration has changed")
 
+// isReloaded reports whether the verify configuration of this destination has changed since the backoff was last reset.
+// A running command then has outdated settings, and is cancelled.
 func (w *worker) isReloaded() bool {
 	return !reflect.DeepEqual(w.backoff.section, w.Config().VerifyOf(w.destination))
 }

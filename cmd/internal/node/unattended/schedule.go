@@ -25,7 +25,8 @@ func (f *Facts) Every(destination string) time.Duration {
 	return time.Duration(f.Config.Verify.Every)
 }
 
-// mayVerify reports whether a scheduled run can start now.
+// mayVerify reports whether a scheduled run can start now. It needs a schedule and feature level 7, and waits while any
+// refill is running. After a run that did not finish, it waits for retryAfter, or for verify.every if that is shorter.
 func (f *Facts) mayVerify(name string) bool {
 	if f.Every(name) == 0 || f.State.FeatureLevel() < fsm.Level7 {
 		return false
@@ -37,14 +38,17 @@ func (f *Facts) mayVerify(name string) bool {
 	return last.IsFinished() || !f.isWithin(min(f.Every(name), retryAfter)-checkEvery/2, last.Time)
 }
 
-// knownPeriod returns the period whose samples passed through this cluster and should be in the storage by now.
+// knownPeriod returns the period whose samples passed through this cluster and should be in the storage by now. It
+// starts shortly after the cluster began to record gaps.
 func (f *Facts) knownPeriod(destination string) fsm.Period {
 	_, recordedSince := f.State.Gaps()
 	arrived := f.Now.Add(-arrivalTime - time.Duration(f.destination(destination).DeadlineSeconds)*time.Second)
 	return fsm.Period{From: recordedSince + arrivalTime.Milliseconds(), To: arrived.Truncate(time.Second).UnixMilli()}
 }
 
-// Verifications describes the destinations for which verify has run, or is scheduled.
+// Verifications describes the destinations for which verify has run, or is scheduled. A scheduled verify is overdue if
+// no run has made progress for twice its interval. Before the first run, that is measured from shortly after this
+// node's start.
 func (f *Facts) Verifications() (list []api.Verification) {
 	for i := range f.Destinations {
 		name := f.Destinations[i].Name
