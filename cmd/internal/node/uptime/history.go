@@ -27,7 +27,9 @@ type observation struct {
 	isOver    bool        // any open outage has ended
 }
 
-// change returns the days and outages of a history that the observation changes.
+// change returns the days and outages of a history that the observation changes. A failure opens an outage. When the
+// outage ends, its downtime is divided among the days that it spans, and it counts as an outage of the day on which it
+// ends. Sent bytes are added to the current day.
 func (o observation) change(h fsm.DeliveryHistory) (change fsm.DeliveryHistory) {
 	now := o.now.UnixMilli()
 	changeDay := func(start int64, do func(*fsm.DeliveryDay)) {
@@ -62,6 +64,7 @@ func (o observation) change(h fsm.DeliveryHistory) (change fsm.DeliveryHistory) 
 	return change
 }
 
+// findDay returns the record of the day that begins at start, or an empty one for that day.
 func findDay(h fsm.DeliveryHistory, start int64) fsm.DeliveryDay {
 	if i := slices.IndexFunc(h.Days, func(d fsm.DeliveryDay) bool { return d.Start == start }); i >= 0 {
 		return h.Days[i]
@@ -119,6 +122,7 @@ func Describe(name string, h fsm.DeliveryHistory, at time.Time) api.DestinationH
 	return result
 }
 
+// uptime returns the part of span that was not downtime, from 0 to 1.
 func uptime(down, span int64) float64 { return max(0, 1-float64(down)/float64(max(1, span))) }
 
 // Handler responds with the history of the destination that the query names.

@@ -1,5 +1,13 @@
 // Package uptime keeps the history of each destination: its outages, and the bytes that were sent to it. The leader's
 // Recorder writes the history into the replicated state, so that every node can report it.
+//
+// # Terms
+//
+//	destination    an entry in highlander's remote_write, which writes to one storage
+//	egress         the package that delivers samples to the destinations
+//	outage         a period of at least outageAfter in which a destination fails. It is open until it has an end
+//	untried        describes a destination from which this leader has not had the outcome of any request yet
+//	feature level  the format version that all nodes have agreed on. Histories need level 3
 package uptime
 
 import (
@@ -59,6 +67,7 @@ func NewRecorder(deps Deps) *Recorder {
 	return &Recorder{deps: deps, counter: readSentBytes(deps.Metrics), records: map[string]*record{}}
 }
 
+// readSentBytes returns the value of sentBytesMetric for each destination, which is that metric's first label.
 func readSentBytes(metrics prometheus.Gatherer) map[string]uint64 {
 	sent := map[string]uint64{}
 	families, _ := metrics.Gather() // with an error, it still returns all that it could gather
@@ -73,7 +82,7 @@ func readSentBytes(metrics prometheus.Gatherer) map[string]uint64 {
 	return sent
 }
 
-// RunOnLeader records until ctx is done.
+// RunOnLeader records until ctx is done. It then tries briefly to commit the sent bytes that are not written yet.
 func (r *Recorder) RunOnLeader(ctx context.Context) error {
 	for range loop.Ticks(ctx, updateInterval) {
 		r.Update(ctx)
@@ -127,6 +136,7 @@ func (r *Recorder) Update(ctx context.Context) {
 	r.records = records
 }
 
+// truncateCause shortens an error to the size that the state stores, and removes a character that the cut has split.
 func truncateCause(cause string) string {
 	if len(cause) > fsm.CauseBytesMax {
 		cause = cause[:fsm.CauseBytesMax-len("…")] + "…"
