@@ -32,6 +32,7 @@ func (d *pageData) Level() string {
 	return d.worstProblem(func(*api.Problem) bool { return true })
 }
 
+// worstProblem returns the highest severity of the problems that counts selects, or levelGood if there are none.
 func (d *pageData) worstProblem(counts func(*api.Problem) bool) string {
 	level := levelGood
 	for i := range d.Problems {
@@ -86,7 +87,8 @@ type flowExit struct {
 
 func rateText(perSecond float64) string { return text.Rate(perSecond) + " samples/s" }
 
-// newFlow draws the flow. rows are all groups, the most urgent first.
+// newFlow builds the flow diagram: groups, the arrow of incoming samples, nodes, and destinations. rows are all groups,
+// the most urgent first. Once a standby has sent samples, Saving compares what the sources sent with what is stored.
 func (d *pageData) newFlow(rows []groupRow) flow {
 	f, accepted := flow{Groups: d.flowGroups(rows), Nodes: d.flowNodes(), Out: d.flowExits()}, 0.0
 	for _, row := range rows {
@@ -114,6 +116,8 @@ func (d *pageData) unlessStale() string {
 	return levelGood
 }
 
+// flowGroups returns the diagram's boxes for the groups. If there are more than flowPartsMax, the last box stands for
+// the rest, and has the colour of their worst problem.
 func (d *pageData) flowGroups(rows []groupRow) (parts []flowPart) {
 	if len(rows) == 0 {
 		return []flowPart{{Name: "no source yet", Level: levelUnknown}}
@@ -144,6 +148,8 @@ func (d *pageData) flowGroups(rows []groupRow) (parts []flowPart) {
 	return parts
 }
 
+// flowNodes returns a box for each node, with its role and the colour of its worst problem. A destination or group may
+// have the same name as a node, so problems of those kinds are excluded.
 func (d *pageData) flowNodes() (parts []flowPart) {
 	for _, n := range d.Cluster.Nodes {
 		isAbout := func(p *api.Problem) bool {
@@ -170,6 +176,8 @@ func (d *pageData) flowNodes() (parts []flowPart) {
 	return parts
 }
 
+// flowExits returns an arrow and a box for each destination. If there are more than flowPartsMax, those with problems
+// come first, and the last box adds up the rest.
 func (d *pageData) flowExits() (exits []flowExit) {
 	if len(d.Destinations) == 0 {
 		return []flowExit{{Arrow: flowPart{Level: api.Critical}, To: flowPart{Name: "no destination", Level: api.Critical}}}
@@ -193,6 +201,9 @@ func (d *pageData) flowExits() (exits []flowExit) {
 	return append(exits[:flowPartsMax-1], rest)
 }
 
+// flowExit returns the box of a destination, and the arrow to it. The arrow shows the delivery rate if the destination
+// is working, and "stopped" if it is failing. It shows a dash if the destination is paused, or is up according to
+// egress while StateText has a reservation, for example that it was not tried yet.
 func (d *pageData) flowExit(to *api.DestinationStatus) flowExit {
 	isAbout := func(p *api.Problem) bool {
 		return isAboutDelivery(p) && (p.Subject == to.Name || strings.HasPrefix(p.Subject, to.Name+"/"))
@@ -214,11 +225,13 @@ func (d *pageData) flowExit(to *api.DestinationStatus) flowExit {
 	return exit
 }
 
+// isAboutDelivery reports whether a problem concerns a destination, judging by the first word of its kind.
 func isAboutDelivery(p *api.Problem) bool {
 	kind, _, _ := strings.Cut(p.Kind, "_")
 	return slices.Contains([]string{"destination", "samples", "series", "tenant", "window", "regrouping", "verify"}, kind)
 }
 
+// isAboutSources reports whether a problem concerns a group or a source, judging by the first word of its kind.
 func isAboutSources(p *api.Problem) bool {
 	kind, _, _ := strings.Cut(p.Kind, "_")
 	return slices.Contains([]string{"source", "sources", "group", "standby", "path", "paths"}, kind) ||

@@ -75,6 +75,8 @@ func (d *pageData) setGaps(list api.GapList) {
 	d.GapsView = view
 }
 
+// midnightsOfWeek returns the last gapDays+1 midnights in UTC, the oldest first. The first one lies before the
+// timeline.
 func midnightsOfWeek(now time.Time) (midnights []time.Time) {
 	for days := gapDays; days >= 0; days-- {
 		midnights = append(midnights, now.UTC().Truncate(24*time.Hour).AddDate(0, 0, -days))
@@ -82,6 +84,9 @@ func midnightsOfWeek(now time.Time) (midnights []time.Time) {
 	return midnights
 }
 
+// newGapRow draws the SVG timeline of one group or destination: a background from since, when the recording of gaps
+// began, a line at each midnight, and a bar for each gap of week that isOwn selects. The note counts the gaps that are
+// not closed, and is a warning if one of them is open and recent.
 func newGapRow(kind, name string, week []api.Gap, isOwn func(*api.Gap) bool, since, now time.Time) gapRow {
 	row := gapRow{Kind: kind, Name: name, Note: "no gaps", Level: levelUnknown}
 	x := func(at time.Time) float64 { return plotX(at, now, gapSpan) }

@@ -129,11 +129,13 @@ func (l topList) Rule(name string) string {
 	return api.DropRule(api.LabelValue{Label: l.Label, Value: name})
 }
 
+// setHistory adds a destination's uptime to the page, and marks its outages in the plot of its backlog.
 func (d *pageData) setHistory(history api.DestinationHistory) {
 	d.Histories[history.Name] = &history
 	d.Plots[history.Name].outages = history.Outages
 }
 
+// setTop adds the tables of the largest groups, jobs and metrics. They are omitted while there is no traffic to show.
 func (d *pageData) setTop(top api.Top) {
 	d.Top = &top
 	if len(top.Groups) > 0 {
@@ -162,6 +164,8 @@ func (r groupRow) Changes() (list []problems.Event) {
 	return list
 }
 
+// newGroupRow returns the row of a group, with the severity of its worst problem. A problem that combines many groups
+// colours the row, but does not move it up. span is how far back its timeline goes.
 func newGroupRow(g *api.GroupStatus, document *api.Document, now time.Time, span time.Duration) groupRow {
 	row := groupRow{GroupStatus: g, Timeline: plotSources(g, now, span), Last: lastSwitchover(g)}
 	for i := range document.Problems {
@@ -205,6 +209,9 @@ func (h *webHandler) servePage(w http.ResponseWriter, r *http.Request) {
 	_, _ = out.WriteTo(w) // it fails only if the client is gone
 }
 
+// newPageData arranges a status document for the template: the worst problems first, a backlog plot for each
+// destination, and the groups by urgency and then by rate. The table has only the groups whose name contains search,
+// and at most pageGroups unless all is set. The flow diagram always covers every group.
 func newPageData(document api.Document, past problems.Past, now time.Time, search string, all bool) *pageData {
 	data := &pageData{Document: document, Now: now, Search: search, Plots: map[string]*backlogPlot{}, Searches: len(document.Groups) >= SearchFrom}
 	data.Histories = map[string]*api.DestinationHistory{}
@@ -235,7 +242,8 @@ func newPageData(document api.Document, past problems.Past, now time.Time, searc
 	return data
 }
 
-// isAboutGroup reports whether a problem is about the group or about one of its sources.
+// isAboutGroup reports whether a problem is about the group or about one of its sources. The subject of such a problem
+// is TENANT/GROUP or TENANT/GROUP/SOURCE, except for share_used_up, which names the group or tenant in words.
 func isAboutGroup(p *api.Problem, g *api.GroupStatus) bool {
 	if p.Kind == "share_used_up" {
 		return p.Subject == problems.GroupText(g.ID()) || p.Subject == "tenant "+g.Tenant
@@ -257,6 +265,8 @@ func lastSwitchover(g *api.GroupStatus) string {
 
 // switchoverText describes the switchover with index k, for example "b → a: silence, no gap". A gap is measured only
 // when the new source's first samples arrive, so a gap of 0 without a backfill does not mean that there was no gap.
+// reached is how far the new source's samples got before the next switchover, and BoundaryAt is where the old source's
+// samples end.
 func switchoverText(g *api.GroupStatus, k int) string {
 	c, reached, interval := &g.Switchovers[k], g.NewestSampleAt, 0.0
 	if k+1 < len(g.Switchovers) {

@@ -1,5 +1,25 @@
 // Package web handles the requests of the web port: status page, health checks, metrics and reload. Only writes change
 // anything there, and reload if it is enabled.
+//
+// # Terms
+//
+//	document        the status of the cluster (api.Document), from which the page is made
+//	stale           describes a status document that no leader with a majority has confirmed
+//	problem         a condition that needs an operator's attention, as `highlander status` lists it
+//	level           the CSS class that colours a part of the page: good, dim, warning or critical
+//	flow            the diagram of groups, nodes and destinations
+//	group           the sources of one tenant that scrape the same targets; usually an HA pair
+//	source          one Prometheus server, or another remote-write sender
+//	current source  the source of a group whose samples are sent to the storage
+//	standby         any other source of the group; its recent requests are buffered
+//	silent          describes a source that has sent nothing for much longer than usual
+//	weight          a source's priority in the choice of the current source
+//	switchover      a change of a group's current source
+//	backfill        storing the new current source's buffered requests at a switchover
+//	destination     an entry in highlander's remote_write, which writes to one storage
+//	backlog         the samples that a destination has not delivered yet
+//	gap             a period whose samples are missing for a whole group or destination
+//	feature level   the format version that all nodes have agreed on; fsm.Level5 is level 5
 package web
 
 import (
