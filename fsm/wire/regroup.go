@@ -43,10 +43,12 @@ func (g *Regrouper) Memory() int {
 }
 
 // Sum returns a checksum of the series, their order, and the oldest time and number of the samples that each body added
-// to them.
+// to them. If a later leader computes the same sum, it has numbered the series in the same way, and may skip those that
+// were already delivered.
 func (g *Regrouper) Sum() uint64 { return g.sum }
 
-// Add adds all series of a scanned or indexed body whose labels are in order.
+// Add adds all series of a scanned or indexed body whose labels are in order. It skips series without samples or
+// exemplars, and keeps each distinct metadata entry of 1.0 once.
 func (g *Regrouper) Add(r *Request) {
 	if g.seenOthers == nil {
 		g.protocol, g.seenOthers = r.Protocol, map[uint64]bool{}
@@ -64,6 +66,10 @@ func (g *Regrouper) Add(r *Request) {
 	}
 }
 
+// addSeries appends the samples and exemplars of series i to its slot, which becomes one series of the output. It
+// starts a new slot if the labels are new or the shape has changed: the kinds of samples (floats, histograms), and the
+// metadata or unknown fields. Exemplars of 2.0 are stored with their label texts, because symbol references are valid
+// only within their own body.
 func (g *Regrouper) addSeries(r *Request, i int) {
 	s := &r.Series[i]
 	labelBytes, rest := g.readHead(r, i)
@@ -133,6 +139,8 @@ func (g *Regrouper) readHead(r *Request, i int) (labelBytes int, rest fields) {
 	return labelBytes, rest
 }
 
+// storeHead stores g.head, the labels and metadata of a new series, for Parts. Heads are compressed in blocks of
+// headBlockBytes to save memory.
 func (g *Regrouper) storeHead() {
 	g.memory += slotBytes
 	g.openHeads = append(appendTag(g.openHeads, 1, len(g.head)), g.head...)
@@ -165,8 +173,8 @@ type Regrouped struct {
 	Hashes   []uint64 // Request.WrittenHash of each series
 }
 
-// Parts writes the collected series. A run of series for which skip returns true becomes a part without a body, whose
-// samples count as floats.
+// Parts writes the collected series as bodies within limits. skip gets the number of each series, and returns true for
+// those that need not be sent. A run of skipped series becomes a part without a body, whose samples count as floats.
 func (g *Regrouper) Parts(limits PartLimits, skip func(series int) bool) iter.Seq[Regrouped] {
 	return func(yield func(Regrouped) bool) {
 		out := regroupedWriter{g: g, limits: limits, ratio: 4}
@@ -189,8 +197,8 @@ func (g *Regrouper) Parts(limits PartLimits, skip func(series int) bool) iter.Se
 	}
 }
 
-// eachHead iterates over the heads and their slot numbers. It decompresses each block into new memory, because the
-// symbols of a 2.0 body keep pointing into it.
+// eachHead iterates over the collected series, and yields the number and the head (labels and metadata) of each. It
+// decompresses each block of heads into new memory, because the symbols of a 2.0 body keep pointing into it.
 func (g *Regrouper) eachHead() iter.Seq2[int, []byte] {
 	return func(yield func(int, []byte) bool) {
 		n := 0

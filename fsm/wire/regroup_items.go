@@ -41,6 +41,10 @@ const (
 	plainSampleMax = 18
 )
 
+// add appends a protobuf field, a sample, histogram or exemplar, to the list of one series. To save memory, a plain
+// float sample is stored as its difference from the previous one: a mark byte, the change of the time step if any, and
+// the bytes of the XOR of both values without the zeros at either end. Any other field is stored whole, after
+// markVerbatim.
 func (s *itemStore) add(to *itemList, field []byte) {
 	valueBits, ms, isPlain := readPlainSample(field)
 	if isPlain && s.origin == 0 {
@@ -72,6 +76,7 @@ func (p *plainSample) moveTo(time int32, valueBits uint64) {
 	binary.LittleEndian.PutUint64(p.value[:], valueBits)
 }
 
+// write appends b to the chain of fixed-size blocks of one series, and links a new block whenever the last one is full.
 func (s *itemStore) write(to *itemList, b []byte) {
 	for len(b) > 0 {
 		used := to.size % itemBlockRoom
@@ -97,6 +102,7 @@ type itemReader struct {
 	previous  plainSample
 }
 
+// open starts reading the samples and exemplars of one series, by copying its chain of blocks into one buffer.
 func (r *itemReader) open(s *itemStore, list *itemList) {
 	all := r.all[:0]
 	for n := list.first; len(all) < int(list.size); {
@@ -109,7 +115,8 @@ func (r *itemReader) open(s *itemStore, list *itemList) {
 
 func (r *itemReader) isPlain() bool { return r.rest[0] != markVerbatim }
 
-// takeField removes the next item, which is not plain.
+// takeField consumes the next item, which must be a whole protobuf field (isPlain is false), and returns an iterator
+// positioned on it.
 func (r *itemReader) takeField() fields {
 	f := fields{b: r.rest, pos: 1}
 	f.next()
@@ -117,7 +124,9 @@ func (r *itemReader) takeField() fields {
 	return f
 }
 
-// takePlain removes the next item, which is plain.
+// takePlain consumes the next item, which must be a float sample that itemStore.add has stored as a difference (isPlain
+// is true). The mark byte reports whether the time step changes, and which bytes of the value differ from the previous
+// sample.
 func (r *itemReader) takePlain() (valueBits uint64, ms int64) {
 	mark, rest := r.rest[0], r.rest[1:]
 	time := r.previous.time + r.previous.step
@@ -134,6 +143,7 @@ func (r *itemReader) takePlain() (valueBits uint64, ms int64) {
 }
 
 // readPlainSample parses a field as a sample. isPlain is true only if appendPlainSample would write the same bytes.
+// Only such a sample can be stored as value and time, and still be restored byte for byte.
 func readPlainSample(field []byte) (valueBits uint64, ms int64, isPlain bool) {
 	const valueBytes, sixByteTimeMin = 9, 1 << 35
 	valueBits, ms, end := readUsualSample(field, 0)
@@ -144,6 +154,8 @@ func readPlainSample(field []byte) (valueBits uint64, ms int64, isPlain bool) {
 	return valueBits, ms, end == size && ms >= sixByteTimeMin
 }
 
+// appendPlainSample appends a float sample as a protobuf field, the way Prometheus encodes it: a value of zero is
+// omitted.
 func appendPlainSample(dst []byte, valueBits uint64, ms int64) []byte {
 	dst = append(dst, tagSample, 0)
 	start := len(dst)

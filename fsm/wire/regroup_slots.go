@@ -44,7 +44,8 @@ type slotTable struct {
 	next  int      // the slot after the last one that was found
 }
 
-// find returns the latest slot of a series, or nil if the series is new.
+// find returns the slot that collects the samples of the series whose labels hash to key, or nil if the series is new.
+// If the series has several slots, it returns the latest.
 func (t *slotTable) find(key xxh3.Uint128) *slot {
 	if t.len == 0 {
 		return nil
@@ -62,7 +63,8 @@ func (t *slotTable) find(key xxh3.Uint128) *slot {
 	return t.at(n)
 }
 
-// placeOf returns the place of a key in the index, or the free one where it belongs.
+// placeOf returns the element of the hash index that has the number of key's slot, or else the free element (0) where
+// that number belongs.
 func (t *slotTable) placeOf(key xxh3.Uint128) *uint32 {
 	mask := uint64(len(t.index) - 1)
 	i := key.Hi & mask
@@ -72,7 +74,8 @@ func (t *slotTable) placeOf(key xxh3.Uint128) *uint32 {
 	return &t.index[i]
 }
 
-// insert adds the latest slot of a series.
+// insert adds a slot and returns it. An earlier slot of the same series keeps its samples, but find no longer returns
+// it. The hash index doubles when it is two thirds full.
 func (t *slotTable) insert(s slot) *slot {
 	if 3*t.len >= 2*len(t.index) {
 		t.index = make([]uint32, max(2*len(t.index), 8))

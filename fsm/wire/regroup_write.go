@@ -17,7 +17,8 @@ type regroupedWriter struct {
 	skips  bool // the part is a run of skipped series
 }
 
-// isFull reports whether the body must end before the next series.
+// isFull reports whether the body must end before the next series, which would take it beyond one of the limits. The
+// compressed size is estimated from the compression ratio of the previous body.
 func (w *regroupedWriter) isFull(next *slot, headBytes int) bool {
 	const sampleBytes = 18
 	decoded := w.bodyBytes() + headBytes + sampleBytes*int(next.samples)
@@ -37,6 +38,8 @@ func (w *regroupedWriter) finish(to int) Regrouped {
 	return part
 }
 
+// writeSlot appends one collected series to the body: its head (labels and metadata), and then all its samples and
+// exemplars in the order in which they were added.
 func (w *regroupedWriter) writeSlot(at *slot, head []byte) {
 	if len(w.part.Hashes) == 0 {
 		w.reset()
@@ -78,7 +81,8 @@ func (w *regroupedWriter) writeSlot(at *slot, head []byte) {
 	w.endSeries(p, start)
 }
 
-// writeWithRefs writes the fields of a head or an exemplar for 2.0: its texts become references to symbols.
+// writeWithRefs writes the labels and other fields of a series or an exemplar for 2.0. The Regrouper keeps their texts
+// as full strings, which become references to the new body's symbols.
 func (w *regroupedWriter) writeWithRefs(all fields) {
 	w.refs = w.refs[:0]
 	for f := all; f.next(); {

@@ -45,7 +45,8 @@ func (r *Request) AppendSamples(dst []Sample, i int) []Sample {
 	return dst
 }
 
-// AppendReadings is AppendSamples with values.
+// AppendReadings appends the samples and histograms of series i to dst, each with its time, kind and value. Like Parts,
+// it omits those that DropUpTo or KeepOnly has dropped.
 func (r *Request) AppendReadings(dst []Reading, i int) []Reading {
 	s, c := &r.Series[i], r.cutoffOf(i)
 	if s.Counts.Floats == 1 && s.Counts.Histograms == 0 && !s.up && !s.stale && !c.drops { // nearly every series

@@ -52,12 +52,15 @@ func (r *Request) Select(dst []byte, sel Selection) (raw []byte, counts Counts) 
 	return raw, counts
 }
 
-// takesWhole reports whether the selection changes nothing in a series.
+// takesWhole reports whether the selection certainly keeps all of a series with these counts, so that the series can be
+// copied without reading its fields.
 func (sel *Selection) takesWhole(c *Counts) bool {
 	return c.Samples() > 0 && sel.From <= c.MinTime && c.MaxTime <= sel.To &&
 		(sel.Pick == AllSamples || c.Samples() == 1) && c.Histograms+c.Exemplars+c.Metadata == 0
 }
 
+// writeSelected writes what sel keeps of series i, and adds that to counts. It takes the series back out if no sample
+// is left, unless the series had only exemplars and keeps some.
 func (w *writer) writeSelected(r *Request, i int, sel *Selection, counts *Counts) {
 	s := &r.Series[i]
 	if !r.isWritten(i) {
@@ -78,6 +81,9 @@ func (w *writer) writeSelected(r *Request, i int, sel *Selection, counts *Counts
 	counts.Add(&c)
 }
 
+// writeSelectedFields writes the samples, exemplars and metadata of a series that sel keeps, and returns their counts.
+// Exemplars are omitted if the series' newest sample is after the selected range, so that they are sent with that
+// sample. For a series without samples, the body's newest sample decides.
 func (w *writer) writeSelectedFields(r *Request, s *Series, sel *Selection) Counts {
 	from, to, newest := sel.From, sel.To, s.Counts.MaxTime
 	switch sel.Pick {
@@ -129,6 +135,8 @@ func (w *writer) writeSelectedFields(r *Request, s *Series, sel *Selection) Coun
 	return c
 }
 
+// leavesOutHistogram reports whether the selection excludes the native histogram in f: because it excludes all of them,
+// or those with custom buckets, which have the schema -53.
 func (sel *Selection) leavesOutHistogram(f *fields) bool {
 	const fieldSchema, customBuckets = 4, -53
 	if sel.WithoutHistograms || !sel.WithoutCustomBuckets {

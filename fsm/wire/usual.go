@@ -35,7 +35,8 @@ func locateUsualField(b []byte, pos int, tag byte) (start, end int) {
 	return
 }
 
-// locateUsualLabel finds the name and value of the label at pos, if it consists of these two in the usual encoding.
+// locateUsualLabel finds the name and value of the label at pos. ok is false unless the label has the usual encoding:
+// just these two fields, in this order, with each length in its shortest form.
 func locateUsualLabel(b []byte, pos int) (l labelSpan, ok bool) {
 	start, end := locateUsualField(b, pos, tagLabel)
 	if end == 0 || end > len(b) {
@@ -122,6 +123,10 @@ type knownIdentity struct {
 // checkUsualLabels reads the labels that start at pos into s.usual, and returns the position after them. It returns
 // zero unless they have the usual encoding and are valid: sorted, not empty, UTF-8, and including the metric name. This
 // is the hottest loop.
+//
+// Names are compared by prefix, their first eight bytes as a number, and in full only if that does not show them to be
+// in order. The pass also notes the metric name, and the naming labels: those that may name the series' group or
+// source.
 func (s *scanner) checkUsualLabels(b []byte, pos int) int {
 	s.usual.metric, s.usual.naming.count = span{}, 0
 	// The tags and lengths of short labels are ASCII, so a run of such labels is checked for UTF-8 as one text.
@@ -206,8 +211,9 @@ func isUTF8(b []byte) bool { return isASCII(b) || utf8.Valid(b) }
 // labelOfUp is the metric name `up` in the usual encoding.
 const labelOfUp = "\x0a\x0e\x0a\x08__name__\x12\x02up"
 
-// readUsualSeries reads a 1.0 series whose labels pass checkUsualLabels, and that fits an entry. For any other series it
-// changes nothing, and returns false.
+// readUsualSeries is the fast path of Scan for a 1.0 series whose labels pass checkUsualLabels, and that fits into a
+// log entry. It counts the samples, and finds the group, the source and the replica labels. For any other series it
+// changes nothing and returns false, so that the general code reads it.
 func (s *scanner) readUsualSeries(series *Series) (isRead bool, err error) {
 	r := s.r
 	if series.sizeWrittenOut() > s.rawMax {
@@ -241,7 +247,8 @@ func (s *scanner) readUsualSeries(series *Series) (isRead bool, err error) {
 	return true, nil
 }
 
-// hasLabelFrom reports whether one of the fields of a series from pos on is a label.
+// hasLabelFrom reports whether one of the fields of a series from pos on is a label. The fast path handles only series
+// whose labels all come first.
 func hasLabelFrom(b []byte, pos int) bool {
 	if _, end := locateUsualField(b, pos, tagSample); end == len(b) {
 		return false
@@ -254,6 +261,8 @@ func hasLabelFrom(b []byte, pos int) bool {
 	return false
 }
 
+// hasKnownIdentity reports whether the labels that may name the group and source of the current series (s.usual) equal
+// those of the cached series (s.known). The cached identity then applies, and need not be computed again.
 func (s *scanner) hasKnownIdentity() bool {
 	own, known := &s.usual.naming, &s.known.naming
 	if !s.known.isSet || own.count != known.count {
@@ -267,7 +276,8 @@ func (s *scanner) hasKnownIdentity() bool {
 	return true
 }
 
-// learnIdentity computes the identity of the series in s.usual, and caches it in s.known.
+// learnIdentity computes the identity (group and source) of the series in s.usual, and which of its labels are replica
+// labels. It caches both in s.known for the following series.
 func (s *scanner) learnIdentity() (err error) {
 	raw := s.r.raw
 	s.known = knownIdentity{naming: s.usual.naming, isSet: true}

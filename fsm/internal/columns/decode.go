@@ -113,7 +113,9 @@ func (d *decoder) appendRecord(dst []byte, kind byte, room int) []byte {
 	return append(append(dst, all[run.start:run.end]...), tail...)
 }
 
-// readLabels reads the labels of the next series into d.series, and returns their size.
+// readLabels reads the labels of the next series into d.series, and returns their size. d.series still has the labels
+// of the previous series, so refSame leaves an element as it is. It sets isDamaged if a reference is invalid or the
+// labels exceed room.
 func (d *decoder) readLabels(room int) (size int) {
 	column, series := d.columns[refs], d.series
 	for i := 0; size <= room && !d.isDamaged; i++ {
@@ -144,6 +146,8 @@ func (d *decoder) readLabels(room int) (size int) {
 	return 0
 }
 
+// readNewLabel takes the next label from the column texts, and adds it to d.labels so that later series can refer to it
+// by number.
 func (d *decoder) readNewLabel() (label span) {
 	_, size := measureField(d.columns[texts], tagLabel)
 	if size < labelSizeMin {
@@ -159,6 +163,8 @@ func (d *decoder) readNewLabel() (label span) {
 	return label
 }
 
+// readSample reads the next sample. Its time is stored as the difference from the previous sample, and kind says which
+// column has its value.
 func (d *decoder) readSample(kind byte) sample {
 	d.time += d.readSigned(times)
 	s := sample{time: d.time, hasValue: kind != kindZero}

@@ -57,7 +57,8 @@ func (e *encoder) reset() {
 	clear(e.numbers)
 }
 
-// addRecord adds the field at pos, and returns the position after it.
+// addRecord adds the protobuf field at pos, and returns the position after it. A series is split into columns, and any
+// other field is stored verbatim.
 func (e *encoder) addRecord(message []byte, pos int) int {
 	if head, size := measureField(message[pos:], tagSeries); size > 0 {
 		end := pos + size
@@ -73,8 +74,9 @@ func (e *encoder) addRecord(message []byte, pos int) int {
 	return pos + size
 }
 
-// addLabels adds the labels that start at pos, and returns the position after them. message must end where their series
-// ends.
+// addLabels adds a reference for each label that starts at pos, and returns the position after the labels. Most labels
+// equal the label that the previous series (e.before) has at the same position, and need no lookup. message must end
+// where the series ends.
 func (e *encoder) addLabels(message []byte, pos int) int {
 	column := e.columns[refs]
 	for i := 0; ; i++ {
@@ -107,7 +109,8 @@ func setAt(list []span, i int, label span) []span {
 	return list
 }
 
-// findOrAddLabel returns the reference to a label. Labels with the same hash merely cost a repetition in texts.
+// findOrAddLabel returns the value for the column refs that stands for a label: its number if it was seen before, or
+// else refNew, after adding it to the column texts. A hash collision merely stores a label twice.
 func (e *encoder) findOrAddLabel(message []byte, label span) uint64 {
 	text := message[label.start:label.end]
 	hash := xxh3.Hash(text)
@@ -120,7 +123,8 @@ func (e *encoder) findOrAddLabel(message []byte, label span) uint64 {
 	return refNew
 }
 
-// addTail adds the part of a series that follows its labels.
+// addTail adds the part of a series that follows its labels. A single float sample is split into the columns for times
+// and values. Anything else is stored verbatim.
 func (e *encoder) addTail(tail []byte) {
 	s, ok := parseSample(tail)
 	if !ok {
@@ -142,7 +146,8 @@ func (e *encoder) addTail(tail []byte) {
 	}
 }
 
-// parseSample reads a tail as one sample. ok is true only if the decoder will write exactly these bytes for it.
+// parseSample reads tail, the part of a series after its labels, as one sample. It parses loosely and then encodes the
+// result again: ok is true only if the decoder will write exactly these bytes.
 func parseSample(tail []byte) (s sample, ok bool) {
 	if len(tail) < 4 {
 		return s, false
@@ -171,7 +176,8 @@ func (e *encoder) addVerbatim(kind byte, b []byte) {
 	e.columns[verbatim] = protowire.AppendBytes(e.columns[verbatim], b)
 }
 
-// compress writes the header and the frame.
+// compress writes the body into dst's memory: the header, and one zstd frame with all columns. It flushes after each
+// column, so that each gets its own entropy tables.
 func (e *encoder) compress(dst []byte, messageSize int) (body []byte, err error) {
 	dst = binary.AppendUvarint(append(dst[:0], magic...), uint64(messageSize))
 	all := 0

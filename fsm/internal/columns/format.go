@@ -1,6 +1,15 @@
 // Package columns stores a remote write 1.0 message in columns, which take less than half the bytes of the same message
 // as zstd. A body stands alone, and decodes to exactly the bytes that were encoded, whatever those are.
 //
+// # Terms
+//
+//   - message: the uncompressed protobuf of a write request.
+//   - body: a message in this format.
+//   - record: one top-level field of the message, usually a series.
+//   - tail: the part of a series after its labels.
+//   - verbatim: stored as the bytes that the message has.
+//   - feature level: the version of the log's formats that all nodes of a cluster support.
+//
 // # Format
 //
 //	magic | size of the message | size of each column | one zstd frame with all columns
