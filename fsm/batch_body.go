@@ -89,7 +89,8 @@ func (b *Batch) Snappy() ([]byte, error) {
 }
 
 // AppendAsZstd is like Append, but recompresses the body with zstd. The body is left unchanged if it cannot be decoded
-// or zstd would not make it smaller. Such an entry may be proposed only from Level2 on.
+// or zstd would not make it smaller. Such an entry may be proposed only from Level2 on. Below that feature level, the
+// cluster may have nodes that cannot read it.
 func (b *Batch) AppendAsZstd(dst []byte) []byte { return b.appendPacked(dst, wire.CompressZstd) }
 
 // AppendForBacklog is like Append, but stores the body in the most compact format that featureLevel allows. The body is
@@ -111,6 +112,8 @@ func (b *Batch) suitsColumns() bool {
 	return b.Protocol == wire.V1 && b.Counts.Series >= seriesMin
 }
 
+// appendPacked appends the batch's entry to dst, with the body recompressed by pack. It keeps the original body if that
+// cannot be decoded, or if pack fails or does not make it smaller.
 func (b *Batch) appendPacked(dst []byte, pack func(dst, raw []byte) ([]byte, error)) []byte {
 	scratch := scratches.Get().(*scratch)
 	defer scratch.release()

@@ -27,6 +27,8 @@ func (o *ClockOp) encodeOrDecode(c *codec) {
 	c.ints(&o.Time)
 }
 
+// applyTo lowers the times of one group, or else those of the log, to o.Time. This undoes the effects of a clock that
+// was ahead for a while.
 func (o *ClockOp) applyTo(s *state, _ uint64) error {
 	switch {
 	case s.featureLevel < Level3:
@@ -41,6 +43,9 @@ func (o *ClockOp) applyTo(s *state, _ uint64) error {
 	return nil
 }
 
+// setClockBack caps all times of a group at to. Otherwise the times from a clock that was ahead would make correct
+// samples look old until real time has caught up. It also abandons a switchover in progress whose boundary, the newest
+// sample of the former source, is far beyond to.
 func (m *groups) setClockBack(g *Group, to int64) {
 	for _, at := range []*int64{&g.NewestAccepted, &g.NewestFilled, &g.Since, &g.touched} {
 		*at = min(*at, to)
@@ -54,7 +59,9 @@ func (m *groups) setClockBack(g *Group, to int64) {
 	}
 }
 
-// setLogClockBack caps the log's times at to. That only makes entries look younger, so none expires sooner.
+// setLogClockBack caps at to the times by which log entries age: the log's clock (the latest time of any batch), and
+// the recorded times of entries. That only makes entries look younger, so none expires sooner. A hold, which keeps
+// refused samples in the log, is capped at the expiry that it would get if it began at to.
 func (s *state) setLogClockBack(to int64) {
 	s.changeLogTimes(func(at int64) int64 { return min(at, to) })
 	latest := to + max(HoldFor.Milliseconds(), s.retained.Duration)
@@ -64,8 +71,10 @@ func (s *state) setLogClockBack(to int64) {
 	}
 }
 
-// followClockJump handles a batch whose time, to, is more than ClockJumpMax ahead of the log's clock. It moves the
-// times of entries and holds forward, so that they age by only ClockJumpMax.
+// followClockJump is called with the time of each batch, to. If that is more than ClockJumpMax ahead of the log's clock
+// (the latest time of any earlier batch), a clock may be wrong, and should not expire the whole log. So the recorded
+// times of entries and the expiry of holds move forward too, and they age by only ClockJumpMax. The margin is the
+// recent part of the log that is kept for switchovers.
 func (s *state) followClockJump(to int64) {
 	jump := to - s.marks.clock - ClockJumpMax.Milliseconds()
 	if s.featureLevel < Level3 || len(s.marks.list) == 0 || to <= s.marks.clock || jump <= 0 {
@@ -81,6 +90,8 @@ func (s *state) followClockJump(to int64) {
 	}
 }
 
+// changeLogTimes applies change to the log's clock (the latest time of any batch), and to the marks, which record when
+// entries were written.
 func (s *state) changeLogTimes(change func(int64) int64) {
 	s.marks.clock = change(s.marks.clock)
 	for _, list := range [][]mark{s.marks.list, s.retained.marks} {
@@ -90,6 +101,7 @@ func (s *state) changeLogTimes(change func(int64) int64) {
 	}
 }
 
+// changeHoldTimes applies change to the expiry of every hold. A hold keeps refused samples in the log for a replay.
 func (s *state) changeHoldTimes(change func(int64) int64) {
 	for _, d := range s.destinations {
 		for i := range d.Holds {

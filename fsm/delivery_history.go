@@ -65,6 +65,8 @@ func (h DeliveryHistory) With(change DeliveryHistory) DeliveryHistory {
 	}
 }
 
+// replaceOrAppend returns a copy of list in which each change replaces the item with the same key, or else is appended.
+// If the result has more than most items, the first ones are dropped.
 func replaceOrAppend[T any](list, changes []T, most int, key func(T) int64) []T {
 	list = slices.Clone(list)
 	for _, change := range changes {

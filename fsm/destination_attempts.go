@@ -17,6 +17,9 @@ func (a *DestinationAttempts) encodeOrDecode(c *codec) {
 	a.GapAttempts.encodeOrDecode(c)
 }
 
+// applyTo stores how the automatic refill of a gap at a destination is going, so that the next leader can continue it.
+// It replaces the previous record of that pair, and drops the records of gaps that are no longer listed, which keeps
+// the list bounded.
 func (a *DestinationAttempts) applyTo(s *state, _ uint64) error {
 	if s.featureLevel < Level9 {
 		return needsLevel("an unattended refill of several destinations", Level9)
@@ -35,8 +38,8 @@ func (a *DestinationAttempts) applyTo(s *state, _ uint64) error {
 	return nil
 }
 
-// DestinationAttempts returns the attempts at one destination, by the ID of their gap. Those from before Level9 name no
-// destination, and are in GapAttempts.
+// DestinationAttempts returns the progress of the automatic refills at one destination, by the ID of their gap. Records
+// from before feature level 9 name no destination; GapAttempts returns those.
 func (f *FSM) DestinationAttempts(destination string) map[uint64]GapAttempts {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

@@ -29,8 +29,8 @@ const (
 	missingMax   = 8 // periods in GapRecord.Missing
 )
 
-// GapThreshold returns the longest time without a sample that is no gap, for a group with a usual interval. Both are
-// milliseconds.
+// GapThreshold returns the longest time without a sample that does not count as a gap, for a group whose usual scrape
+// interval is interval. Both are in milliseconds.
 func GapThreshold(interval int64) int64 { return max(gapMin.Milliseconds(), gapIntervals*interval) }
 
 // Period is a span of sample time, in Unix milliseconds.
@@ -78,7 +78,8 @@ func (g *GapRecord) encodeOrDecode(c *codec) {
 	c.bool(&g.Sealed)
 }
 
-// IsClosed says whether nothing of a listed gap is missing any more.
+// IsClosed reports whether nothing of the gap is missing any more. It is false for a provisional gap, which has no ID
+// yet.
 func (g *GapRecord) IsClosed() bool { return g.ID != 0 && len(g.Missing) == 0 }
 
 // Reach returns the times, both included, at which samples of a group's gap may be missing. The gap has the edges of the
@@ -89,12 +90,16 @@ func (g *GapRecord) Reach() Period {
 	return Period{g.From - g.Interval, g.To + max(g.Interval, slowInterval)}
 }
 
-// Reaches says whether some samples of a period may belong to the gap.
+// Reaches reports whether some samples of a period may belong to the gap. That includes samples just outside its edges,
+// see Reach.
 func (g *GapRecord) Reaches(samples Period) bool { return g.Reach().touches(samples) }
 
-// TakesLate says whether a source's samples may enter the gap as late batches. LateBatch.Closes must lie in within to name
-// this gap; the samples themselves lie in Reach. A gap that late batches have closed still takes them, because shards
-// arrive unevenly.
+// TakesLate reports whether a source's samples may enter the gap as late batches, which are stored after newer samples
+// of their group. Only a final gap of a whole group takes them, only from one source, and only until it is sealed
+// because other samples were stored in it. Otherwise the scrapes of two servers would be interleaved.
+//
+// LateBatch.Closes must lie in within to name this gap; the samples themselves lie in Reach. A gap that late batches
+// have closed still takes them, because shards arrive unevenly.
 func (g *GapRecord) TakesLate(source string) (within Period, takes bool) {
 	isOfGroup := g.ID != 0 && g.Group != nil && g.Destination == ""
 	if !isOfGroup || g.Sealed || g.Source != "" && g.Source != source {
@@ -117,8 +122,8 @@ func (g *GapRecord) subject() gapSubject {
 	return gapSubject{*g.Group, true, g.Destination}
 }
 
-// narrow takes a period out of what is missing, and returns the parts that it has taken. A rest that is too short for a
-// gap goes with it.
+// narrow removes a period that is now stored from g.Missing, and returns the removed parts. A remainder that is too
+// short to count as a gap is removed too. by is one of the ClosedBy constants.
 func (g *GapRecord) narrow(stored Period, by string) (taken []Period) {
 	var left []Period
 	for _, part := range g.Missing {
@@ -144,14 +149,16 @@ func (g *GapRecord) narrow(stored Period, by string) (taken []Period) {
 	return taken
 }
 
-// absorb makes one gap of two. Missing parts that are at most distance apart become one.
+// absorb extends g so that it also covers the gap o. Missing parts that are at most distance milliseconds apart become
+// one.
 func (g *GapRecord) absorb(o *GapRecord, distance int64) {
 	g.Period = Period{min(g.From, o.From), max(g.To, o.To)}
 	g.Missing = joinPeriods(slices.Concat(g.Missing, o.Missing), distance)
 	g.Found = max(g.Found, o.Found)
 }
 
-// joinPeriods sorts periods, and joins those that are at most distance apart. Beyond missingMax it joins the nearest.
+// joinPeriods sorts periods, and joins those that are at most distance apart. While more than missingMax remain, it
+// joins the two nearest. The result may thus cover more time than periods did, but never less.
 func joinPeriods(periods []Period, distance int64) (joined []Period) {
 	slices.SortStableFunc(periods, func(a, b Period) int { return cmp.Compare(a.From, b.From) })
 	for _, p := range periods {

@@ -27,6 +27,8 @@ func (a *GapAttempts) encodeOrDecode(c *codec) {
 	c.ints(&a.Time)
 }
 
+// applyTo stores how the automatic refill of a gap is going, so that the next leader can continue it. It replaces the
+// gap's previous record, and drops the records of gaps that are no longer listed, which keeps the list bounded.
 func (a *GapAttempts) applyTo(s *state, _ uint64) error {
 	if s.featureLevel < Level7 {
 		return needsLevel("an unattended refill", Level7)
@@ -40,7 +42,8 @@ func (a *GapAttempts) applyTo(s *state, _ uint64) error {
 	return nil
 }
 
-// GapAttempts returns the attempts by the ID of their gap.
+// GapAttempts returns the progress of automatic refills by the ID of their gap, as recorded below feature level 9.
+// DestinationAttempts returns the later records.
 func (f *FSM) GapAttempts() map[uint64]GapAttempts {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

@@ -38,7 +38,12 @@ func (l *gapList) listedIDs() map[uint64]bool {
 	return isListed
 }
 
-// addGap lists a gap, unless it is listed already. A destination's gap grows while the drops go on.
+// addGap adds a gap to the list of final gaps. A gap that already has an ID comes from a rebuilt log, and is added
+// without being compared.
+//
+// A new gap is first compared with the listed gaps of the same group, destination and cause. A group's gap that is
+// already listed is ignored, because a command may be applied twice. A destination's gap extends a nearby one that is
+// not acknowledged, so that continuous drops make one gap.
 func (s *state) addGap(g GapRecord, now int64) {
 	isRestored := g.ID != 0
 	if !isRestored {
@@ -75,8 +80,9 @@ func (s *state) addGap(g GapRecord, now int64) {
 	}
 }
 
-// makeRoom removes one entry. It forgets the first if that is old enough. Otherwise it merges the first two gaps of the
-// subject that has most, or the first two of all.
+// makeRoom shortens a full list by one gap. It forgets the first gap if that is older than gapsKeptFor. Otherwise no
+// missing time may be forgotten, so it merges two gaps: the first two of the subject (group and destination) that has
+// the most, or the first two of the list if no subject has two.
 func (l *gapList) makeRoom(now int64) {
 	if now-l.list[0].Found > gapsKeptFor.Milliseconds() {
 		l.since = max(l.since, l.list[0].To)
@@ -103,7 +109,9 @@ func (l *gapList) makeRoom(now int64) {
 	l.list = slices.Delete(l.list, most.second, most.second+1)
 }
 
-// merge makes one entry of two unrelated gaps. It claims no less than both did.
+// merge combines the unrelated gap o into g, to make room in a full list. The result reports at least what both did: if
+// their groups or destinations differ, the field is cleared, which means "several". The result is sealed, so it takes
+// no more late batches.
 func (g *GapRecord) merge(o *GapRecord) {
 	if mine, other := g.subject(), o.subject(); mine.group != other.group || mine.hasGroup != other.hasGroup {
 		g.Group = nil
@@ -120,8 +128,9 @@ func (g *GapRecord) merge(o *GapRecord) {
 	g.absorb(o, 0)
 }
 
-// recordLateSamples records that a late batch of a source has samples of the gap that a period lies in. It
-// returns false, and changes nothing, if no gap of the group takes that period from that source.
+// recordLateSamples finds the group's gap that contains p, and counts in it the samples of a late batch (one that
+// arrives after newer samples). From then on, the gap takes late batches from this source only. It returns false, and
+// changes nothing, if no gap of the group takes that period from that source.
 func (s *state) recordLateSamples(id GroupID, source string, samples uint64, p Period) bool {
 	for i := range slices.Backward(s.gaps.list) {
 		g := &s.gaps.list[i]
@@ -141,8 +150,9 @@ func (s *state) recordLateSamples(id GroupID, source string, samples uint64, p P
 	return false
 }
 
-// Gaps returns the final gaps in the order in which they were found, and then the provisional ones by group. since is
-// the time from which the list is complete; 0 below Level5. The caller must not change the lists within a gap.
+// Gaps returns the final gaps in the order in which they were found, and then the provisional ones, which may still
+// shrink or vanish, by group. since is the time from which the list is complete; it is 0 below feature level 5, where
+// gaps are not recorded. The caller must not change the lists within a gap.
 func (f *FSM) Gaps() (gaps []GapRecord, since int64) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

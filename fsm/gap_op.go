@@ -55,7 +55,8 @@ func (o *GapOp) applyTo(s *state, _ uint64) error {
 	return nil
 }
 
-// Selects says whether another gap has the ID, Group, Destination and Cause of this one, as far as those are set.
+// Selects uses g as a filter: it reports whether o has the ID, Group, Destination and Cause of g. A field that is empty
+// in g matches every gap.
 func (g *GapRecord) Selects(o *GapRecord) bool {
 	switch {
 	case g.ID != 0 && g.ID != o.ID, g.Cause != "" && g.Cause != o.Cause:
@@ -66,6 +67,9 @@ func (g *GapRecord) Selects(o *GapRecord) bool {
 	return g.Group == nil || o.Group != nil && *o.Group == *g.Group
 }
 
+// acknowledgeGaps marks the open gaps that match selection as acknowledged by an operator, so that they are no longer
+// reported as a problem. Of the provisional gaps, which are not in the list yet, it marks only an ongoing silence (To
+// is 0).
 func (s *state) acknowledgeGaps(selection *GapRecord) {
 	for i := range s.gaps.list {
 		if g := &s.gaps.list[i]; selection.Selects(g) && !g.IsClosed() {
@@ -73,6 +77,7 @@ func (s *state) acknowledgeGaps(selection *GapRecord) {
 		}
 	}
 	for _, group := range s.groups.byID {
+		// Readers may still have the old slice.
 		group.watch.Provisional = slices.Clone(group.watch.Provisional)
 		for i := range group.watch.Provisional {
 			if g := &group.watch.Provisional[i]; selection.Selects(g) && g.To == 0 {
@@ -82,8 +87,12 @@ func (s *state) acknowledgeGaps(selection *GapRecord) {
 	}
 }
 
-// closeGaps narrows the gaps that a stored period lies in. A refill has written to one destination what the log never
-// had: that closes the gap of the group, and leaves it to the other destinations.
+// closeGaps records that stored.Period is no longer missing, by narrowing the gaps of stored's group and destination. A
+// narrowed gap is sealed, so it takes no more late batches (a standby's old samples). From feature level 6 on, it stays
+// unsealed if late batches have narrowed it, because their source may still send the rest.
+//
+// A refill copies samples from the Prometheus servers to one destination only. It also narrows the gaps of the whole
+// group, and the removed parts become new gaps of each other destination, where they are still missing.
 func (s *state) closeGaps(stored *GapRecord, now int64) {
 	selection := GapRecord{Group: stored.Group, Destination: stored.Destination}
 	isByOwnSource := stored.ClosedBy == ClosedByLate && s.featureLevel >= Level6 // which may still bring the rest
@@ -111,7 +120,8 @@ func (s *state) closeGaps(stored *GapRecord, now int64) {
 	}
 }
 
-// listGapsForDestination lists gaps for a destination, without the time before it was added.
+// listGapsForDestination adds a copy of each gap to the list, as a gap of d. It omits the time before d was added,
+// because d was never meant to receive those samples.
 func (s *state) listGapsForDestination(gaps []GapRecord, d *Destination, now int64) {
 	isAddedKnown := d.Added != 0 && d.Added <= now // otherwise a clock was wrong
 	for _, g := range gaps {
@@ -151,6 +161,8 @@ func (w *GapWatch) encodeOrDecode(c *codec) {
 	}
 }
 
+// applyTo replaces the group's provisional gaps, and moves w.Final to the list of gaps. If an operator has acknowledged
+// a provisional gap, the gap of the command that begins at the same time stays acknowledged.
 func (w *GapWatch) applyTo(s *state, _ uint64) error {
 	group := s.groups.byID[w.Group]
 	switch {
@@ -174,7 +186,8 @@ func (w *GapWatch) applyTo(s *state, _ uint64) error {
 	return nil
 }
 
-// listProvisionalGaps keeps the gaps of a group that an operator forgets. Its silence ends now.
+// listProvisionalGaps moves the provisional gaps of a group to the list of final gaps, so that they survive when an
+// operator forgets the group. An ongoing silence (To is 0) ends now, and counts as acknowledged.
 func (s *state) listProvisionalGaps(group *Group, now int64) {
 	for _, g := range group.watch.Provisional {
 		if g.To == 0 {
@@ -185,7 +198,8 @@ func (s *state) listProvisionalGaps(group *Group, now int64) {
 	}
 }
 
-// GapWatch returns the last GapWatch of a group; it is zero if there was none. known says whether the group exists.
+// GapWatch returns what a leader has last recorded about a group's scrape interval and provisional gaps, or the zero
+// value. known reports whether the group exists.
 func (f *FSM) GapWatch(id GroupID) (w GapWatch, known bool) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -193,5 +207,6 @@ func (f *FSM) GapWatch(id GroupID) (w GapWatch, known bool) {
 	return g.watch, g != &noGroup
 }
 
-// SendsUp says whether a leader has found the rhythm of the group in the metric `up`. It is false below Level5.
+// SendsUp reports whether a leader has found the group's scrape interval in the metric `up`, which shows that the group
+// has scraping servers. It is false below feature level 5, which does not record this.
 func (g *Group) SendsUp() bool { return g.watch.HasUp }

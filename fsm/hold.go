@@ -34,8 +34,8 @@ func (h *Hold) encodeOrDecode(c *codec) {
 	c.require(h.From < h.To, "a hold has no entries")
 }
 
-// cutUpTo removes the entries up to and including index from h, and returns them as a separate hold. Samples is split
-// in proportion to the number of entries.
+// cutUpTo removes the log entries up to and including index from h, and returns them as a separate hold. The state does
+// not know in which entries the refused samples are, so Samples is split in proportion to the number of entries.
 func (h *Hold) cutUpTo(index uint64) Hold {
 	part := *h
 	if index < h.To {
@@ -48,7 +48,9 @@ func (h *Hold) cutUpTo(index uint64) Hold {
 
 func (h Hold) isEmpty() bool { return h.From == h.To }
 
-// Held combines the holds that wait for a replay into one, which spans them all and has their earliest Until.
+// Held returns a summary of the holds, the ranges of the log that are kept because the destination has refused samples
+// in them. The result spans all holds that wait for a replay, and has their earliest Until. Holds that the running
+// replay will send are left out.
 func (d *Destination) Held() (all Hold) {
 	for _, h := range d.Holds {
 		switch {
@@ -63,8 +65,10 @@ func (d *Destination) Held() (all Hold) {
 	return all
 }
 
-// holdRefused adds a hold for the entries that c moves past, if the destination refused samples in them as too old.
-// Holds that begin between the same two retention marks are merged, which bounds their number.
+// holdRefused adds a hold for the entries that the cursor move c passes, if the destination refused samples in them as
+// too old. The hold keeps the entries in the log, so that an operator can replay them. Holds that begin between the
+// same two retention marks (checkpoints of the log's time and size) are merged, which bounds their number. Before
+// retention has started, the samples are only counted as Unheld.
 func (s *state) holdRefused(d *Destination, c *CursorMove) {
 	samples, r := c.heldSamples(), &s.retained
 	if samples == 0 || s.featureLevel < Level2 {
@@ -90,6 +94,7 @@ func (s *state) holdRefused(d *Destination, c *CursorMove) {
 }
 
 // foldAgeLimit returns dropped with the count of DroppedAgeLimit moved to DroppedTooOld. It does not modify dropped.
+// The two reasons share a counter, and differ only in whether the log keeps the samples for a replay.
 func foldAgeLimit(dropped map[string]uint64) map[string]uint64 {
 	n, found := dropped[DroppedAgeLimit]
 	if !found {
@@ -104,7 +109,8 @@ func foldAgeLimit(dropped map[string]uint64) map[string]uint64 {
 // FoldAgeLimit replaces DroppedAgeLimit with DroppedTooOld, for feature levels below Level2, which do not support it.
 func (c *CursorMove) FoldAgeLimit() { c.Dropped = foldAgeLimit(c.Dropped) }
 
-// expireHolds removes the expired holds, except those that the running replay will send.
+// expireHolds stops keeping refused samples in the log once their hold has expired, and counts them as Unheld. Holds
+// that the running replay will send do not expire.
 func (d *Destination) expireHolds(now int64) {
 	for i := range d.Holds {
 		if h := &d.Holds[i]; !h.Replaying && h.Until <= now {
@@ -114,7 +120,8 @@ func (d *Destination) expireHolds(now int64) {
 	d.removeHolds(Hold.isEmpty)
 }
 
-// loseHoldsUpTo trims the holds after the log has stopped retaining the entries up to index.
+// loseHoldsUpTo trims the holds after the log has stopped retaining the entries up to index. The refused samples in
+// these entries can no longer be replayed, and are counted as Unheld.
 func (d *Destination) loseHoldsUpTo(index uint64) {
 	for i := range d.Holds {
 		d.Unheld += d.Holds[i].cutUpTo(index).Samples

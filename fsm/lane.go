@@ -14,7 +14,9 @@ const laneSeparator = "\x00"
 // contain no control characters.
 const ReplayLane = "\x01replay"
 
-// limitOfLane returns the highest index that a lane's cursor may reach.
+// limitOfLane returns the highest index that a lane's cursor may reach. A lane is a part of the delivery with its own
+// cursor. A replay, and a backlog that new samples have overtaken, end at a fixed index. The lane of a tenant or group
+// trails the destination's main cursor.
 func (d *Destination) limitOfLane(key string) uint64 {
 	if key == ReplayLane {
 		return d.Replay.To
@@ -33,7 +35,8 @@ func lanesMax(featureLevel uint64) int {
 	return GroupsMax
 }
 
-// countLanes returns how many tenants and groups have a cursor of their own.
+// countLanes returns how many tenants and groups have a cursor of their own, for the limit of lanesMax. Despite its
+// name, d.Tenants also has other cursors, such as that of a replay.
 func (d *Destination) countLanes() (n int) {
 	for key := range d.Tenants {
 		if !CarriesAllGroups(key) {
@@ -43,26 +46,30 @@ func (d *Destination) countLanes() (n int) {
 	return n
 }
 
-// CarriesAllGroups reports whether a lane belongs to a replay, to late batches or to an overtaken part, rather than to
-// one tenant or group.
+// CarriesAllGroups reports whether the lane (a cursor besides the destination's main one) with this key delivers
+// samples of any group, rather than of one tenant or group. That holds for a replay, for late batches, and for a part
+// of the backlog that new samples have overtaken.
 func CarriesAllGroups(key string) bool {
 	return key == ReplayLane || key == LateLane || strings.HasPrefix(key, overtakenPrefix)
 }
 
-// GroupLane returns the key of a group's lane. fits is false if the names are too long for a key.
+// GroupLane returns the key in Destination.Tenants for a group's lane: a separate cursor, which lets the group fall
+// behind without delaying the others. fits is false if the names are too long for a key.
 func GroupLane(id GroupID) (key string, fits bool) {
 	key = id.Tenant + laneSeparator + id.Name
 	return key, len(key) <= NameBytesMax
 }
 
-// ParseLane returns the tenant of a lane, and its group if it is the lane of a single group.
+// ParseLane takes the key of a tenant's or group's own cursor (a lane), and returns the tenant. If the lane belongs to
+// a single group, it also returns that group's name.
 func ParseLane(key string) (id GroupID, isGroup bool) {
 	id.Tenant, id.Name, isGroup = strings.Cut(key, laneSeparator)
 	return id, isGroup
 }
 
-// LaneOf returns the key of the lane that delivers a group's samples. apart is false if neither the group nor its
-// tenant has a lane, so that the destination's main cursor delivers them.
+// LaneOf returns the key of the lane that delivers a group's samples. A lane is a separate cursor for a tenant or group
+// that has fallen behind. apart is false if neither the group nor its tenant has a lane, so that the destination's main
+// cursor delivers the samples.
 func (d *Destination) LaneOf(id GroupID) (key string, apart bool) {
 	if _, apart = d.Tenants[id.Tenant]; apart || len(d.Tenants) == 0 {
 		return id.Tenant, apart

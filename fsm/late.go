@@ -31,6 +31,8 @@ func (l *LateBatch) IsFor(destination string) bool {
 	return l.Destination == "" || l.Destination == destination
 }
 
+// applyTo adds a batch of old samples to the backlog of its destinations. If the batch is refused or is a duplicate,
+// its index goes into s.notAccepted, so that readers of the log skip it.
 func (l *LateBatch) applyTo(s *state, index uint64) error {
 	err := l.check(s)
 	isDuplicate := s.requests.hasPart(l.RequestID, l.Part)
@@ -66,6 +68,11 @@ func (l *LateBatch) check(s *state) error {
 	return nil
 }
 
+// enterGap records the batch in the gap that l.Closes names. It fails if a refill has the lease on the group, or if no
+// gap takes the batch, because two writers would interleave their scrapes.
+//
+// For a batch without Closes it never fails. If such a batch has no source either, it comes from a refill, and from
+// feature level 7 on its period is recorded as refilled.
 func (l *LateBatch) enterGap(s *state) error {
 	if l.Closes == nil {
 		if isOfRefill := l.Source == ""; isOfRefill && s.featureLevel >= Level7 {
@@ -84,6 +91,8 @@ func (l *LateBatch) enterGap(s *state) error {
 	return nil
 }
 
+// count adds the batch to the counters of its group and source and, unless it is a duplicate, to the backlog of each
+// destination that gets it.
 func (l *LateBatch) count(s *state, index uint64, isDuplicate bool) {
 	added := Backlog{Entries: 1, Samples: l.Counts.Samples(), Bytes: uint64(len(l.Body))}
 	g := s.groups.byID[l.Group]
@@ -104,6 +113,8 @@ func (l *LateBatch) count(s *state, index uint64, isDuplicate bool) {
 	}
 }
 
+// addLate adds the late batch at index to the backlog. Late batches are delivered by a cursor of their own, LateLane.
+// If none is waiting, that cursor is created just before index.
 func (d *Destination) addLate(index uint64, added Backlog) {
 	lane, exists := d.Tenants[LateLane]
 	if !exists {
@@ -118,8 +129,9 @@ func (d *Destination) addLate(index uint64, added Backlog) {
 	d.Accepted += added.Samples
 }
 
-// HasLanesInOrder says whether a tenant, a group or a replay has a cursor. Such a cursor counts on the destination's own
-// one to pass each batch in its turn, so that one cannot jump.
+// HasLanesInOrder reports whether a tenant, a group or a replay has a cursor of its own (a lane). Such a lane relies on
+// the destination's main cursor to pass every batch in order, so the main cursor must not jump over a backlog. The
+// lanes of late batches and of overtaken backlogs do not count.
 func (d *Destination) HasLanesInOrder() bool {
 	for key := range d.Tenants {
 		if _, isOvertaken := ParseOvertakenLane(key); !isOvertaken && key != LateLane {
@@ -129,8 +141,9 @@ func (d *Destination) HasLanesInOrder() bool {
 	return false
 }
 
-// heldSamples returns how many of the samples that a cursor has passed stay in the log for a replay. A late batch leaves
-// no dead letter, so all that was refused of it does.
+// heldSamples returns how many of the samples that the cursor has passed must stay in the log for a replay: those
+// refused as too old. Late batches leave no dead letters, so for their cursor the samples that were refused for other
+// reasons stay too.
 func (c *CursorMove) heldSamples() uint64 {
 	const refused = "refused"
 	if c.Apart && c.Tenant == LateLane {

@@ -50,6 +50,8 @@ func (o *LeaseOp) encodeOrDecode(c *codec) {
 	c.ints(&o.Time)
 }
 
+// applyTo replaces the groups that a refill run has leased by o.Groups. A lease makes the run the only writer of old
+// samples to a group, so nothing changes if another run holds one of the groups.
 func (o *LeaseOp) applyTo(s *state, _ uint64) error {
 	r := &s.refills
 	if s.featureLevel < Level7 {
@@ -73,8 +75,10 @@ func (o *LeaseOp) applyTo(s *state, _ uint64) error {
 	return nil
 }
 
-// recordRefill is for a refill that leaves its gap open, as when it is interrupted. A standby that catches up afterwards
-// would put its own scrapes between the refilled ones.
+// recordRefill remembers that a refill has sent samples of a group for the period p, joined with the periods that it
+// touches. It also seals the gaps there, so that they take no more late batches. That matters if the refill leaves its
+// gap open, as when it is interrupted: a standby that catches up afterwards would put its own scrapes between the
+// refilled ones.
 func (s *state) recordRefill(id GroupID, destination string, p Period) {
 	r := &s.refills
 	if s.featureLevel < Level9 {
@@ -95,20 +99,23 @@ func (s *state) recordRefill(id GroupID, destination string, p Period) {
 	}
 }
 
-// seal is for a gap that is listed only after a refill has sent to it.
+// seal bars late batches (a standby's old samples) from a new gap if a refill has already sent samples to its period.
 func (r *refills) seal(g *GapRecord) {
 	for _, sent := range r.sent {
 		sent.seal(g)
 	}
 }
 
+// seal bars late batches from a gap if the refilled period r may overlap it. A standby's scrapes would otherwise be
+// stored between the refilled ones.
 func (r refilled) seal(g *GapRecord) {
 	if g.Group != nil && *g.Group == r.group && g.Reaches(r.Period) {
 		g.Sealed = true
 	}
 }
 
-// Leases returns, by group, the run of refill that has its lease.
+// Leases returns, by group, the ID of the refill run that has leased the group. While the lease lasts, only that run
+// may add old samples to the group.
 func (f *FSM) Leases() map[GroupID]string {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -118,7 +125,9 @@ func (f *FSM) Leases() map[GroupID]string {
 // Refilled returns the periods of a group to which refills have lately sent samples. They do not overlap.
 func (f *FSM) Refilled(id GroupID) []Period { return f.RefilledAt(id, "") }
 
-// RefilledAt is Refilled for one destination, or for all if the name is empty. What was sent below Level9 counts for all.
+// RefilledAt returns the periods of a group for which refills have lately sent samples to one destination, or to any if
+// the name is empty. They are sorted and do not overlap. Records from below feature level 9 name no destination, and
+// count for all.
 func (f *FSM) RefilledAt(id GroupID, destination string) (periods []Period) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

@@ -7,8 +7,10 @@ import "maps"
 // Level5.
 const DroppedOutdated = "outdated"
 
-// foldOutdated translates DroppedOutdated in two ways, without modifying c. counted is c.Dropped with these samples
-// under out_of_order, for the counters. forHolds is c with them under DroppedTooOld, so that they are held.
+// foldOutdated translates the drop reason DroppedOutdated: backlog samples that the storage has refused because it has
+// newer ones from elsewhere. They are counted as out of order, but stay in the log for a replay like samples that are
+// too old. So counted is c.Dropped with these samples under out_of_order, and forHolds is c with them under
+// DroppedTooOld. c is not modified.
 func (c *CursorMove) foldOutdated() (counted map[string]uint64, forHolds *CursorMove) {
 	n, found := c.Dropped[DroppedOutdated]
 	if !found {

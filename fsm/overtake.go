@@ -15,10 +15,12 @@ const OvertakenMax = 16
 // sort in log order.
 const overtakenPrefix = "\x01overtaken "
 
-// OvertakenLane returns the lane key of the overtaken part whose last index is to.
+// OvertakenLane returns the key in Destination.Tenants for the cursor that delivers a backlog which new samples have
+// overtaken. to is the last index of that backlog.
 func OvertakenLane(to uint64) string { return fmt.Sprintf("%s%020d", overtakenPrefix, to) }
 
-// ParseOvertakenLane reports whether key is the lane of an overtaken part, and if so returns the part's last index.
+// ParseOvertakenLane reports whether key names the cursor of a backlog that new samples have overtaken, and if so
+// returns the last index of that backlog. It is the inverse of OvertakenLane.
 func ParseOvertakenLane(key string) (to uint64, isOvertaken bool) {
 	digits, isOvertaken := strings.CutPrefix(key, overtakenPrefix)
 	if isOvertaken {
@@ -43,6 +45,9 @@ func (o *Overtake) encodeOrDecode(c *codec) {
 	c.ints(&o.Time)
 }
 
+// applyTo moves the destination's main cursor to the end of the log, so that new samples are delivered first. The
+// skipped backlog gets a cursor of its own (a lane), which also inherits the recorded progress within regrouped
+// windows.
 func (o *Overtake) applyTo(s *state, index uint64) error {
 	d := s.destinations[o.Destination]
 	if s.featureLevel < Level3 {
@@ -77,7 +82,8 @@ type OvertakenPart struct {
 	To   uint64
 }
 
-// Overtaken returns the overtaken parts of the backlog, the oldest first.
+// Overtaken returns the parts of the backlog that the main cursor has jumped over to deliver new samples first, and
+// that are still to be delivered. The oldest is first.
 func (d *Destination) Overtaken() (parts []OvertakenPart) {
 	for _, key := range slices.Sorted(maps.Keys(d.Tenants)) {
 		if to, isOvertaken := ParseOvertakenLane(key); isOvertaken {
@@ -87,7 +93,8 @@ func (d *Destination) Overtaken() (parts []OvertakenPart) {
 	return parts
 }
 
-// isOvertaken reports whether the entry at index is still undelivered in an overtaken part.
+// isOvertaken reports whether the main cursor has jumped over the entry at index to deliver new samples first, and the
+// entry is still undelivered.
 func (d *Destination) isOvertaken(index uint64) bool {
 	return slices.ContainsFunc(d.Overtaken(), func(p OvertakenPart) bool { return p.Cursor < index && index <= p.To })
 }

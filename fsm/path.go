@@ -13,7 +13,8 @@ import (
 // pathSeparator is a control character, so it cannot occur in a name that a sender chooses.
 const pathSeparator = "\x1f"
 
-// JoinPath returns the name of the source that is one path of a server. The path may be empty.
+// JoinPath returns the name of the source that is one path of a server. A server that writes to every node has a path
+// for each of these remote_write entries. If path is empty, the source is the server itself.
 func JoinPath(server, path string) string {
 	if path == "" {
 		return server
@@ -21,22 +22,25 @@ func JoinPath(server, path string) string {
 	return server + pathSeparator + path
 }
 
-// ServerOf returns the server of a source.
+// ServerOf returns the Prometheus server of a source: its name without the path, which tells several remote_write
+// entries of one server apart.
 func ServerOf(source string) string {
 	server, _, _ := strings.Cut(source, pathSeparator)
 	return server
 }
 
-// PathOf returns the path of a source, or "" if it has none.
+// PathOf returns the path of a source, which tells several remote_write entries of one server apart, or "" if it has
+// none.
 func PathOf(source string) string {
 	_, path, _ := strings.Cut(source, pathSeparator)
 	return path
 }
 
-// isNamed reports whether a name in an operator's command refers to source. A server's name refers to all its paths.
+// isNamed reports whether a name in an operator's command refers to source. A server's name refers to all its paths,
+// the sources that its remote_write entries make.
 func isNamed(source, name string) bool { return source == name || ServerOf(source) == name }
 
-// SourcesNamed returns the sources that name refers to: all paths of a server, or a single path.
+// SourcesNamed returns the sources that name refers to: all paths (remote_write entries) of a server, or a single path.
 func (g *Group) SourcesNamed(name string) (names []string) {
 	for i := range g.Sources {
 		if isNamed(g.Sources[i].Name, name) {
@@ -46,8 +50,9 @@ func (g *Group) SourcesNamed(name string) (names []string) {
 	return names
 }
 
-// Takeover returns the switchover in which the current server took over, skipping later ones that only changed its
-// path. If the history does not reach back that far, it returns the oldest switchover.
+// Takeover returns the switchover in which the current server took over from another server. It skips later switchovers
+// between two paths (remote_write entries) of that server. If the history does not reach back that far, it returns the
+// oldest switchover.
 func (g *Group) Takeover() (change PastSwitchover) {
 	for _, change = range slices.Backward(g.History) {
 		if ServerOf(change.From) != ServerOf(change.To) {

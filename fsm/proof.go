@@ -71,6 +71,9 @@ func (f *ProofFinding) encodeOrDecode(c *codec) {
 	c.bool(&f.IsAcknowledged)
 }
 
+// applyTo stores the results of verify for a destination, as a compare-and-swap on Revision. The leader computes a
+// proof from the previous one, so a concurrent change must not be overwritten. The proof supersedes the destination's
+// record in the format of feature level 7.
 func (p *Proof) applyTo(s *state, _ uint64) error {
 	switch known := s.proofs[p.Destination].Revision; {
 	case s.featureLevel < Level8:
@@ -88,8 +91,8 @@ func (p *Proof) applyTo(s *state, _ uint64) error {
 	return nil
 }
 
-// Proof returns what is known of a destination. Until the first revision, that is only what entries of Level7 have left
-// in its Verification. The caller must not change the lists.
+// Proof returns what the runs of verify have shown about a destination. Until the first Proof command, Revision is 0
+// and only Verification has results, from runs at feature level 7. The caller must not change the lists.
 func (f *FSM) Proof(destination string) Proof {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

@@ -78,8 +78,9 @@ func (r *Replay) encodeOrDecode(c *codec) {
 	c.countsByName(&r.Dropped)
 }
 
-// Carries reports whether the replay sends the group's batch at index. It assumes that the batch was accepted and is
-// within the replay's range.
+// Carries reports whether the replay sends the group's batch at index. It does not if the group or its tenant had a
+// cursor of its own that had not delivered the batch when the replay started (see Except), because that cursor sends
+// it. Carries assumes that the batch was accepted and is within the replay's range.
 func (r *Replay) Carries(id GroupID, index uint64) bool {
 	if len(r.Except) == 0 {
 		return true
@@ -98,8 +99,8 @@ func (d *Destination) ReplayCursor() (at TenantCursor, running bool) {
 	return at, running
 }
 
-// WithoutReplay returns a copy of the destination without its replay's lane and backlog. Backlog limits and alerts
-// apply to this copy. Its counters do not add up as FSM-2 requires.
+// WithoutReplay returns a copy of the destination without the cursor and the backlog of its running replay, which sends
+// delivered samples again. Backlog limits and alerts apply to this copy. Its counters do not add up as FSM-2 requires.
 func (d *Destination) WithoutReplay() Destination {
 	live := *d
 	if at, running := d.ReplayCursor(); running {
@@ -110,6 +111,8 @@ func (d *Destination) WithoutReplay() Destination {
 	return live
 }
 
+// applyTo starts or cancels a replay, which sends delivered entries again, or gives up the holds that keep refused
+// samples in the log for one. Entries that are then no longer needed are released.
 func (o *ReplayOp) applyTo(s *state, index uint64) error {
 	d := s.destinations[o.Destination]
 	switch {
@@ -135,6 +138,9 @@ func (o *ReplayOp) applyTo(s *state, index uint64) error {
 	return nil
 }
 
+// checkStart returns an error unless the replay can start: no other one is running, and its range is both delivered and
+// still in the log. A lane (a cursor besides the main one) may be behind within that range. o.Except must then exclude
+// the lane's undelivered batches, or both would send them.
 func (o *ReplayOp) checkStart(d *Destination, retainedFrom uint64) error {
 	switch _, running := d.ReplayCursor(); {
 	case running:
@@ -155,6 +161,8 @@ func (o *ReplayOp) checkStart(d *Destination, retainedFrom uint64) error {
 	return nil
 }
 
+// startReplay gives the replay a cursor of its own, and counts its samples as accepted again. Holds, which keep refused
+// samples in the log, are split at the edges of the replay's range, and the parts within it are marked as Replaying.
 func (d *Destination) startReplay(o *ReplayOp, index uint64) {
 	d.Replay = Replay{Index: index, To: o.To, Except: o.Except, Total: o.Backlog, Started: o.Time}
 	d.Tenants = cloneMap(d.Tenants)
@@ -172,8 +180,9 @@ func (d *Destination) startReplay(o *ReplayOp, index uint64) {
 	d.removeHolds(Hold.isEmpty)
 }
 
-// noteReplayMove updates the replay's counters after its cursor has moved. It removes the holds on the entries that the
-// cursor has passed, and marks their dead letters as counted.
+// noteReplayMove updates the replay's counters after its cursor has moved. The entries that the cursor has passed need
+// no longer be kept for it, so their holds are removed. Dead letters that the replay has stored for these entries are
+// now counted, so they lose AheadOfReplay and survive if the replay is cancelled.
 func (s *state) noteReplayMove(d *Destination, c *CursorMove, dropped map[string]uint64) {
 	d.Replay.Delivered += c.Delivered
 	d.Replay.DeadLetter += c.DeadLetter
@@ -198,7 +207,8 @@ func (s *state) noteReplayMove(d *Destination, c *CursorMove, dropped map[string
 }
 
 // dropReplay stops the running replay, if any, and counts its unsent samples as dropped for reason. The holds that it
-// has not passed remain for another replay.
+// has not passed keep their entries in the log for another replay. Dead letters that it has stored ahead of its cursor
+// are removed, because their samples are among those counted as dropped.
 func (s *state) dropReplay(d *Destination, reason string) {
 	at, running := d.ReplayCursor()
 	if !running {

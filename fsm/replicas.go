@@ -26,7 +26,8 @@ func (r *ReplicasSeen) applyTo(s *state, _ uint64) error {
 	return nil
 }
 
-// HasHadReplicas reports whether a ReplicasSeen has been applied for a group.
+// HasHadReplicas reports whether the leader has ever found two sources of a group to be replicas of each other, even if
+// only one of them is sending now. It is false below feature level 9, which does not record this.
 func (f *FSM) HasHadReplicas(id GroupID) bool {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

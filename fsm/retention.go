@@ -32,6 +32,8 @@ func (r *Retention) encodeOrDecode(c *codec) {
 	c.require(r.Duration >= 0 && r.MaxBytes <= math.MaxInt64, "retention out of range")
 }
 
+// applyTo sets how long delivered entries stay in the log for replays, and releases those that are no longer needed.
+// The first such command starts the retention.
 func (r *Retention) applyTo(s *state, index uint64) error {
 	if s.featureLevel < Level2 {
 		return needsLevel("retention", Level2)
@@ -66,8 +68,8 @@ func (r *retained) encodeOrDecode(c *codec) {
 	}
 }
 
-// startRetention begins retaining the entries above the lowest cursor. Every node has these, and NotAccepted covers
-// them.
+// startRetention begins retaining entries for replays, from the first undelivered one on. Older entries cannot be
+// included: some node may have deleted them, and NotAccepted may no longer know which of their batches were refused.
 func (s *state) startRetention(index uint64) {
 	from := index
 	if len(s.destinations) > 0 {
@@ -76,8 +78,9 @@ func (s *state) startRetention(index uint64) {
 	s.retained = retained{from: from, bytes: s.usage.bytes, marks: []mark{{from, s.marks.clock, 0}}}
 }
 
-// countRetained adds an entry to the size of the retained log, and adds a mark if enough bytes or time have passed
-// since the last one.
+// countRetained adds an entry to the size of the log that is retained for replays. If enough bytes or time have passed,
+// it adds a mark, a checkpoint of index, time and size, and releases what is no longer needed. Entries expire by these
+// marks, so the state needs no record of each entry.
 func (s *state) countRetained(index uint64, bytes int) {
 	r := &s.retained
 	if r.from == 0 {
@@ -95,8 +98,9 @@ func (s *state) countRetained(index uint64, bytes int) {
 	}
 }
 
-// releaseRetained advances the first retained index past the delivered entries that are too old and not held, or that
-// exceed MaxBytes.
+// releaseRetained advances the first index that is retained for replays. It passes delivered entries that are older
+// than Duration, unless a hold keeps them for their refused samples. Entries beyond MaxBytes are released even if they
+// are held. Undelivered entries are never released.
 func (s *state) releaseRetained() {
 	r := &s.retained
 	if r.from == 0 {
@@ -121,8 +125,8 @@ func (s *state) releaseRetained() {
 	}
 }
 
-// startOfLast returns the index of the first mark from which the rest of the log fits into bytes, or math.MaxUint64 if
-// there is no such mark.
+// startOfLast returns the index at which the last bytes of the log begin, rounded up to a mark (a checkpoint of the
+// log's size). It returns math.MaxUint64 if more than bytes follow even the last mark.
 func (r *retained) startOfLast(bytes uint64) uint64 {
 	if i := slices.IndexFunc(r.marks, func(k mark) bool { return r.bytes-k.bytes <= bytes }); i >= 0 {
 		return r.marks[i].index

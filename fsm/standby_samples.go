@@ -30,8 +30,10 @@ func (s *StandbySamples) Sent() uint64 {
 	return sent
 }
 
-// Throughput returns how many samples all sources of the group have sent since Level5, and how many of them were accepted
-// for the destinations. It leaves out those that are pending.
+// Throughput returns how many samples all sources of the group have sent, and how many of them were accepted for the
+// destinations. Both count from when the cluster reached feature level 5, which began to count the samples of standbys;
+// g.uncounted has the counters of that moment. Samples that are still in the standby buffer are left out, and those
+// that both sets of counters include (AlsoReceived) count once.
 func (g *Group) Throughput() (in, out uint64) {
 	s := &g.StandbySamples
 	in = g.Samples.Received - g.uncounted.received + s.Sent() - s.Pending
@@ -42,7 +44,8 @@ func (g *Group) Throughput() (in, out uint64) {
 // uncounted is a copy of a group's counters at the moment when StandbySamples started counting.
 type uncounted struct{ received, accepted uint64 }
 
-// beginStandbySamples is called when the cluster reaches Level5.
+// beginStandbySamples saves each group's counters when the cluster reaches feature level 5, which begins to count the
+// samples of standbys. Throughput subtracts them, so that all its figures cover the same time.
 func (m *groups) beginStandbySamples() {
 	for _, g := range m.byID {
 		g.uncounted = uncounted{received: g.Samples.Received, accepted: g.Samples.Accepted}
@@ -73,7 +76,8 @@ func (b *StandbyCounts) encodeOrDecode(c *codec) {
 	})
 }
 
-// applyTo skips groups that the state has forgotten.
+// applyTo adds the counts to their groups. It ignores a command whose Origin and Seq it has seen before, and skips
+// groups that the state has forgotten.
 func (b *StandbyCounts) applyTo(s *state, _ uint64) error {
 	if s.featureLevel < Level5 {
 		return needsLevel("counting the samples of standbys", Level5)
@@ -89,6 +93,7 @@ func (b *StandbyCounts) applyTo(s *state, _ uint64) error {
 	return nil
 }
 
+// add adds the counters of d to s. Pending is a gauge, so it is replaced.
 func (s *StandbySamples) add(d *StandbySamples) {
 	s.Stored += d.Stored
 	s.Covered += d.Covered

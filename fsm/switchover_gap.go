@@ -9,8 +9,10 @@ type Gap struct {
 	Standbys []string // the standbys that may still be alive, whether or not this leader has heard them
 }
 
-// DecideAtGap is the switchover rule for a gap. It returns a switchover to a standby that has samples inside the gap.
-// If there is no such standby, mayCome reports whether one may still send them. The arguments are as for Decide.
+// DecideAtGap is the switchover rule for the moment when the current source resumes after a gap, as after a restart
+// that lost its unsent samples. It returns a switchover to a standby that has samples inside the gap, so that the gap
+// does not reach the storage. If there is no such standby, mayCome reports whether one may still send them. The other
+// arguments are as for Decide.
 func DecideAtGap(
 	g Group, gap Gap, arrivals map[string]Arrival, now, leaderSince time.Time, p Policy,
 ) (change Switchover, due, mayCome bool) {

@@ -6,8 +6,9 @@ import "cmp"
 
 func (r *rule) isOfCurrentServer(name string) bool { return ServerOf(name) == ServerOf(r.g.Current) }
 
-// otherPath returns the path of the current server that should take over because the path in use is silent or lagging,
-// or "" if there is none. It is preferred to any other server, whose alerts and rule results would differ.
+// otherPath returns the path (another remote_write entry) of the current server that should take over because the path
+// in use is silent or lagging, or "" if there is none. It is preferred to any other server, whose alerts and rule
+// results would differ.
 func (r *rule) otherPath() string {
 	if r.g.Current == "" || r.now.Sub(r.currentSince()) < r.p.FailoverTimeout {
 		return ""
@@ -26,7 +27,8 @@ func (r *rule) otherPath() string {
 	}))
 }
 
-// sendingSourceOf returns the source to use if server is to be current, or "" if the server is silent.
+// sendingSourceOf returns the source to use if server is to be current, or "" if the server is silent. A server has one
+// source for each of its remote_write entries. For the current server, only the source in use counts.
 func (r *rule) sendingSourceOf(server string) string {
 	if r.isOfCurrentServer(server) {
 		if r.isSending(r.g.Current) {
@@ -43,7 +45,9 @@ func (r *rule) sendingSourceOf(server string) string {
 	return r.bestSuccessor(paths)
 }
 
-// followPin is the switchover rule for a pinned group. The pinned server can still change its path.
+// followPin is the switchover rule for a group in which an operator has pinned a server. It returns that server, even
+// if it is silent. Once the server is current, the only possible change is to another of its paths (remote_write
+// entries).
 func (r *rule) followPin() (to, reason string) {
 	if r.isOfCurrentServer(r.g.Pinned) {
 		return r.otherPath(), ReasonPath

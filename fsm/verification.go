@@ -51,6 +51,8 @@ func (r *VerifyRun) IsFinished() bool {
 	return r.Result == VerifyComplete || r.Result == VerifyFindings
 }
 
+// reachesBackTo reports whether the run's period begins at or before t. A run that covers VerifyReach counts as
+// reaching any t, because the servers have hardly any older samples to compare.
 func (r *VerifyRun) reachesBackTo(t int64) bool {
 	return r.Period.From <= max(t, r.Period.To-VerifyReach.Milliseconds())
 }
@@ -82,6 +84,8 @@ func (v *Verification) encodeOrDecode(c *codec) {
 	c.bool(&v.IsRefilled)
 }
 
+// applyTo adds the result of a verify run to the destination's record. Only clusters at feature level 7 write this
+// command; later levels write a Proof.
 func (r *VerifyRun) applyTo(s *state, _ uint64) error {
 	if s.featureLevel < Level7 {
 		return needsLevel("the result of verify", Level7)
@@ -101,6 +105,9 @@ func (r *VerifyRun) applyTo(s *state, _ uint64) error {
 	return nil
 }
 
+// add records a run. Findings of any run shorten the verified period. Only a run that has finished, and that no flag
+// has narrowed to some series or servers, advances the schedule, opens or resolves findings, and extends the verified
+// period.
 func (v *Verification) add(r *VerifyRun) {
 	v.Last = *r
 	v.CheckedAt = cmp.Or(v.CheckedAt, r.Time)
@@ -120,8 +127,9 @@ func (v *Verification) add(r *VerifyRun) {
 	}
 }
 
-// disprove shortens Proven so that it ends before findings. Narrowed runs count too: they may find a hole that an
-// earlier run missed because it compared only a selection of series.
+// disprove shortens the verified period, Proven, so that it ends before the period in which a run has found
+// differences. Runs that flags have narrowed to some series count too: they may find a hole that an earlier run missed
+// because it compared only a selection of series.
 func (v *Verification) disprove(findings Period) {
 	if findings.To <= v.Proven.From {
 		return
@@ -132,6 +140,8 @@ func (v *Verification) disprove(findings Period) {
 	}
 }
 
+// prove updates the verified period, Proven, after a run without findings. A run that continues the period extends it,
+// and the weaker coverage of the two then applies. Any other run that ends later replaces it.
 func (v *Verification) prove(r *VerifyRun) {
 	switch {
 	case r.Period.To <= v.Proven.To:
@@ -161,6 +171,8 @@ func (v *Verification) updateFindings(r *VerifyRun) {
 	}
 }
 
+// outdateFindings notes that a refill has sent samples for a period in which verify has open findings. They may be
+// resolved now, so the next scheduled run checks them again. It affects only records in the format of feature level 7.
 func (s *state) outdateFindings(destination string, refilled Period) {
 	if v := s.verifications[destination]; v.FoundAt != 0 && v.Findings.touches(refilled) {
 		v.IsRefilled = true

@@ -54,11 +54,14 @@ func (p *WindowProgress) encodeOrDecode(c *codec) {
 	c.ints(&p.Time)
 }
 
+// hasCursorOf reports whether p and o belong to the same cursor: the main cursor of one destination or, with Apart, the
+// same separate cursor (Lane).
 func (p *WindowProgress) hasCursorOf(o *WindowProgress) bool {
 	return p.Destination == o.Destination && p.Apart == o.Apart && p.Lane == o.Lane
 }
 
-// isAhead reports whether the window's cursor exists and has not entered the window yet.
+// isAhead reports whether the window's cursor exists and has not entered the window's range of the log yet. Only then
+// is the record of any use. With Apart, the cursor is that of p.Lane, and not the destination's main one.
 func (p *WindowProgress) isAhead(s *state) bool {
 	d := s.destinations[p.Destination]
 	if d == nil || !p.Apart {
@@ -68,6 +71,8 @@ func (p *WindowProgress) isAhead(s *state) bool {
 	return known && lane.Cursor <= p.After
 }
 
+// applyTo records which series of a range of the log are delivered, so that the next leader need not send them again.
+// It replaces the overlapping windows of the same cursor, and keeps at most windowsMax for each cursor.
 func (p *WindowProgress) applyTo(s *state, index uint64) error {
 	switch {
 	case s.featureLevel < Level2:
@@ -91,8 +96,8 @@ func (s *state) forgetPassedWindows() {
 	s.windows = slices.DeleteFunc(s.windows, func(p WindowProgress) bool { return !p.isAhead(s) })
 }
 
-// Windows returns the recorded windows ahead of a destination's cursor or, if apart is true, of a lane's cursor. They
-// are in log order.
+// Windows returns, in log order, the ranges of the log ahead of a cursor in which some series are already delivered.
+// The cursor is the destination's main one or, if apart is true, the separate cursor with the key lane.
 func (f *FSM) Windows(destination string, apart bool, lane string) (list []Window) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
