@@ -13,7 +13,9 @@ const (
 	groupsMax = 4096
 )
 
-// addCompared records the time for which a run has read every group, with or without findings.
+// addCompared records the time in which a run has compared every group, with or without findings, and advances the
+// schedule. Only time counts in which a server of each group was scraping, and for which no more samples are expected.
+// A narrowed run records nothing.
 func (p *Proof) addCompared(r *Run, every time.Duration) {
 	if r.IsNarrowed || len(r.ByGroup) == 0 {
 		return
@@ -35,6 +37,9 @@ func (p *Proof) addCompared(r *Run, every time.Duration) {
 	p.advance(r, settledTo, every)
 }
 
+// addSpan adds a period to the compared time. If one of two spans contains the other, the larger one stays. Spans that
+// only overlap or touch are joined, and the result claims the weaker coverage of the two. Above spansMax a span is
+// dropped, so less time counts as verified (PRF-4).
 func (p *Proof) addSpan(added fsm.ProofSpan) {
 	var spans []fsm.ProofSpan
 	for _, known := range p.Compared {

@@ -7,8 +7,8 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// reachOf returns how far back the next regular run can check, in milliseconds. Without a schedule, it assumes the
-// timer that ships with the Linux packages.
+// reachOf returns how far back the next regular run can check, in milliseconds. every is the time between scheduled
+// runs. If it is 0, there is no schedule, and reachOf assumes the daily timer that ships with the Linux packages.
 func reachOf(every time.Duration) int64 {
 	if every == 0 {
 		return 28 * hour
@@ -16,7 +16,9 @@ func reachOf(every time.Duration) int64 {
 	return max(fsm.VerifyReach, 2*every).Milliseconds()
 }
 
-// advance moves the schedule forward past a run, unless that would skip time that a regular run can still check.
+// advance moves the schedule forward past a run, unless that would skip time that a regular run can still check. The
+// next run then begins at settledTo, before which no more samples are expected. If samples were still on their way,
+// AwaitedTo ends up after CheckedTo, which makes Due repeat that part.
 func (p *Proof) advance(r *Run, settledTo int64, every time.Duration) {
 	if p.CheckedTo != 0 && r.Period.From > p.SettledTo && r.Period.To-p.SettledTo < reachOf(every) {
 		return
@@ -30,7 +32,11 @@ func (p *Proof) advance(r *Run, settledTo int64, every time.Duration) {
 }
 
 // Due returns the period that a scheduled run should check now, if any. known is the period from the start of the
-// cluster to the newest samples that should have arrived.
+// cluster to the newest samples that should have arrived. every is the time between scheduled runs.
+//
+// The first run, or the first after a clock was ahead, checks the last interval of that length. Later runs continue at
+// SettledTo once the interval has passed. A run is due earlier if the last run saw samples that were still on their way
+// or, at feature level 7, if a refill has sent samples for a finding.
 func (p *Proof) Due(now time.Time, known fsm.Period, every time.Duration) (due fsm.Period, isDue bool) {
 	length, oldest := every.Milliseconds(), known.To-reachOf(every)
 	due = fsm.Period{From: p.SettledTo, To: known.To}

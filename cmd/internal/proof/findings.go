@@ -15,7 +15,8 @@ const (
 	selectorBytesMax = 1 << 10 // of one finding
 )
 
-// Open returns the findings that still need an operator's attention, oldest first.
+// Open returns the findings that still need an operator's attention, oldest first. It omits those that are
+// acknowledged, and those that lie entirely within dismissed gaps.
 func (p *Proof) Open() []fsm.ProofFinding {
 	return slices.DeleteFunc(slices.Clone(p.Unmended), func(f fsm.ProofFinding) bool {
 		return f.IsAcknowledged || len(periods{f.Period}.without(p.dismissedGaps(f.Group)...)) == 0
@@ -23,7 +24,8 @@ func (p *Proof) Open() []fsm.ProofFinding {
 }
 
 // dismissedGaps returns the periods in which a group may be missing samples because of gaps that an operator has
-// acknowledged or skipped.
+// acknowledged or skipped. Findings in these periods are no news. Each period is wider than its gap, because targets
+// are scraped at different moments, and timestamps may lag behind their scrapes by p.Delay.
 func (p *Proof) dismissedGaps(group uint64) (missing periods) {
 	for i := range p.gaps {
 		g := &p.gaps[i]
@@ -39,6 +41,8 @@ func (p *Proof) dismissedGaps(group uint64) (missing periods) {
 	return missing.widened()
 }
 
+// mayBeSame reports whether two group keys may refer to the same group. The key 0 stands for several groups, so it
+// matches any. exactBit is not part of a group's identity.
 func mayBeSame(group, other uint64) bool {
 	return group|exactBit == other|exactBit || group == 0 || other == 0
 }
@@ -46,7 +50,9 @@ func mayBeSame(group, other uint64) bool {
 // exactBit is set in the hash of a finding's group unless its period encloses separate findings.
 const exactBit = 1
 
-// isExact reports whether runs have found something throughout the period of a finding.
+// isExact reports whether runs have found something throughout the period of a finding. It is false if the finding was
+// merged from separate ones or belongs to several groups. Acknowledging such a finding does not hide new findings in
+// its period.
 func isExact(f fsm.ProofFinding) bool { return f.Group&exactBit != 0 }
 
 func periodsOf(findings []fsm.ProofFinding) (all periods) {
@@ -64,7 +70,9 @@ func appendParts(list []fsm.ProofFinding, f fsm.ProofFinding, parts periods) []f
 	return list
 }
 
-// covers reports whether the selection run includes everything that the selection other checks.
+// covers reports whether the selection run includes everything that the selection other checks. Only such a run can
+// resolve a finding that other has found. Selectors are compared as text, so the result may be false for equivalent
+// ones.
 func covers(run, other fsm.ProofSelection) bool {
 	switch {
 	case run.LacksServers && !other.LacksServers, run.IsSample && !other.IsSample, !isSubset(run.Ignore, other.Ignore):
@@ -89,6 +97,8 @@ func Flags(s fsm.ProofSelection) (flags []string) {
 	return flags
 }
 
+// resolveFindings removes from the findings the time that the run shows to be complete, and reports whether there was
+// any. A finding may thus shrink, split or disappear.
 func (p *Proof) resolveFindings(r *Run) (hasResolved bool) {
 	var kept []fsm.ProofFinding
 	for _, f := range p.Unmended {
@@ -118,6 +128,9 @@ func (r *Run) resolvedPartsOf(f fsm.ProofFinding) periods {
 	return resolved
 }
 
+// addFindings records the findings of a run for each group, with the selection that has found them. Holes in dismissed
+// gaps are recorded as already acknowledged: they raise no problem, but are not verified either. Selectors that are too
+// long to store are dropped, so only a run without selectors can resolve that finding.
 func (p *Proof) addFindings(r *Run) {
 	if len(r.ByGroup) == 0 && r.Result == fsm.VerifyFindings { // from the command of release 1.6.0, which says no more
 		p.addFinding(fsm.ProofFinding{FoundBy: fsm.ProofSelection{IsSample: !r.IsEverySeries}}, periods{r.Findings})
@@ -136,8 +149,9 @@ func (p *Proof) addFindings(r *Run) {
 	}
 }
 
-// addFinding adds f for each period in found. It omits time that is already acknowledged, unless the acknowledged
-// finding was merged with the time around it.
+// addFinding adds a copy of f for each period in found. It omits time that an operator has already acknowledged for
+// that group, so that the same loss is not reported again. Only exact findings count for that: a merged one also covers
+// time in which nothing had been found.
 func (p *Proof) addFinding(f fsm.ProofFinding, found periods) {
 	var acknowledged periods
 	for _, known := range p.Unmended {
@@ -155,7 +169,10 @@ func (p *Proof) addFinding(f fsm.ProofFinding, found periods) {
 	}
 }
 
-// mergeFindings merges similar findings that touch each other. Above findingsMax, it also merges the nearest ones.
+// mergeFindings keeps the list of findings short. It merges findings that overlap or touch, and that have the same
+// group, selection, exactness and acknowledgement. Above findingsMax, it also merges the pair that loses the least
+// precision. If there was time between the two, the result is marked as not exact, so that acknowledging it does not
+// hide a later loss in that time. Releases below feature level 9 would misread that mark.
 func (p *Proof) mergeFindings() {
 	var merged []fsm.ProofFinding
 	slices.SortStableFunc(p.Unmended, func(a, b fsm.ProofFinding) int { return cmp.Compare(a.From, b.From) })
@@ -174,7 +191,8 @@ func (p *Proof) mergeFindings() {
 }
 
 // cheapestPair returns the indexes of the two findings whose merge loses the least precision, and the cost of that
-// merge. It never pairs an acknowledged finding with an open one.
+// merge. The cost is the time between them, plus a large penalty if their groups or selections differ. At zero or less,
+// the merge loses nothing. It never pairs an acknowledged finding with an open one.
 func cheapestPair(findings []fsm.ProofFinding) (first, second int, least int64) {
 	const unlike = math.MaxInt64 / 2
 	least = math.MaxInt64
@@ -195,9 +213,12 @@ func cheapestPair(findings []fsm.ProofFinding) (first, second int, least int64) 
 	return first, second, least
 }
 
+// isSameGroup reports whether two findings have the same group key, whether or not they are exact.
 func isSameGroup(a, b fsm.ProofFinding) bool { return a.Group|exactBit == b.Group|exactBit }
 
-// merge combines two findings into one, which can only be resolved by a run that would detect both.
+// merge combines two findings into one, which can only be resolved by a run that would detect both. Its period encloses
+// both. If their groups differ, it belongs to several groups (key 0). Unless a's selection covers b's, the selectors
+// are dropped.
 func merge(a, b fsm.ProofFinding) fsm.ProofFinding {
 	a.Period = periods{a.Period, b.Period}.enclosure()
 	if isSameGroup(a, b) {

@@ -18,12 +18,15 @@ const (
 
 type periods []fsm.Period
 
+// without returns the time of ps that is in none of others, as sorted periods that do not overlap.
 func (ps periods) without(others ...fsm.Period) periods {
 	return holes.Closed(slices.Clone(ps), slices.Clone(others))
 }
 
+// within returns the time of ps that is also in one of others.
 func (ps periods) within(others ...fsm.Period) periods { return ps.without(ps.without(others...)...) }
 
+// widened returns ps with each period extended by margin at both ends.
 func (ps periods) widened() (wide periods) {
 	for _, p := range ps {
 		wide = append(wide, fsm.Period{From: p.From - margin, To: p.To + margin})

@@ -17,7 +17,8 @@ type Proof struct {
 	level uint64 // the cluster's feature level
 }
 
-// Load returns a copy of a destination's proof from the replicated state.
+// Load returns a copy of a destination's proof from the replicated state. The caller may change the copy. A record from
+// feature level 7, which has no revision, is converted.
 func Load(state *fsm.FSM, destination string) *Proof {
 	p := &Proof{Proof: state.Proof(destination), level: state.FeatureLevel()}
 	if p.Last.Result != "" { // the status asks often, also where verify has never run
@@ -32,6 +33,8 @@ func Load(state *fsm.FSM, destination string) *Proof {
 	return p
 }
 
+// readGaps loads the gaps that affect the destination: its own and those of whole groups, as far as they still have
+// missing time.
 func (p *Proof) readGaps(state *fsm.FSM) {
 	gaps, _ := state.Gaps()
 	p.gaps = slices.DeleteFunc(gaps, func(g fsm.GapRecord) bool {
@@ -39,7 +42,9 @@ func (p *Proof) readGaps(state *fsm.FSM) {
 	})
 }
 
-// convertFromLevel7 converts a record that was written at feature level 7.
+// convertFromLevel7 derives the lists of a proof from a record of feature level 7, which has only one verified period
+// and one period that encloses all findings. That record does not say how the findings were found, so any verify run
+// without selectors that reads all servers may resolve them.
 func (p *Proof) convertFromLevel7() {
 	p.SettledTo = p.CheckedTo
 	if p.Last.Result == fsm.VerifyWaiting && !p.Last.IsNarrowed {
@@ -71,7 +76,9 @@ type Keeper struct {
 	CommitRun func(context.Context, *fsm.VerifyRun) error // at feature level 7
 }
 
-// Record stores the result of a run. every is the time between the destination's scheduled runs, or 0.
+// Record stores the result of a run. every is the time between the destination's scheduled runs, or 0. From feature
+// level 8 on, it evaluates the run and commits the new proof. At level 7 it commits the run's summary, which the state
+// evaluates. Below that, nothing is stored.
 func (k Keeper) Record(ctx context.Context, run *Run, every time.Duration) error {
 	switch level := k.State.FeatureLevel(); {
 	case level >= fsm.Level8:
@@ -115,6 +122,10 @@ func (k Keeper) change(ctx context.Context, destination string, edit func(*Proof
 	return err
 }
 
+// add evaluates a run: it resolves the findings that the run no longer sees, and records the new findings and the
+// compared time. A run with OnlyResolves adds neither, and is ignored if it resolves nothing. If the run has found
+// series that were left out on purpose (LeavesOut), the compared time that it overlaps no longer counts as checked for
+// every series.
 func (p *Proof) add(r Run, every time.Duration) (isChanged bool) {
 	if p.Last.Time > r.Time+fsm.FutureMax.Milliseconds() { // a clock was ahead, and its times would outrank all later runs
 		p.Proof = fsm.Proof{Destination: p.Destination, Revision: p.Revision, Unmended: p.Unmended}

@@ -43,8 +43,9 @@ type Request struct {
 	Servers, Match, Ignore        []string
 }
 
-// NewRun returns an empty run. It returns nil if the request names a storage other than the one
-// configured for the destination.
+// NewRun returns a run that has no results yet, and counts as failed until they are added. The run is narrowed if the
+// request selects or ignores series, or omits a configured server. NewRun returns nil if the request names a storage
+// other than the one configured for the destination, because such a run says nothing about that destination.
 func NewRun(request Request, configured *config.Verify) *Run {
 	isConfigured := configured.QueryURL != "" && cmp.Or(configured.Destination, request.Destination) == request.Destination
 	if isConfigured && (request.QueryURL != configured.QueryURL || request.Tenant != configured.Tenant) {
@@ -70,6 +71,7 @@ func isSubset(some, all []string) bool {
 	return !slices.ContainsFunc(some, func(s string) bool { return !slices.Contains(all, s) })
 }
 
+// keyOf returns the key under which a proof stores a group: a hash with exactBit set, so that it is never 0.
 func keyOf(id fsm.GroupID) uint64 { return xxh3.HashString(id.Tenant+"\xff"+id.Name) | exactBit }
 
 // sourceRetryMax is how long a server keeps retrying samples that it cannot send.
@@ -114,8 +116,8 @@ func (r *Run) judgedTo() int64 {
 	return max(to, r.Period.From)
 }
 
-// result returns the result of the run. It may differ from the report's result, because awaitSources
-// reclassifies holes.
+// result returns the result of the run. It may differ from the report's result, because awaitSources reclassifies
+// holes. The run has findings if any group has, and otherwise is waiting if any group still expects samples.
 func (r *Run) result() string {
 	result := r.Result
 	for _, g := range r.ByGroup {
@@ -129,6 +131,8 @@ func (r *Run) result() string {
 	return result
 }
 
+// selectionOf returns what the run has checked in one group. Whether it took only a sample of the series depends on the
+// group.
 func (r *Run) selectionOf(g *Group) fsm.ProofSelection {
 	s := r.Selection
 	s.IsSample = g.IsSample
