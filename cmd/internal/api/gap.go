@@ -61,8 +61,8 @@ type GapList struct {
 	Gaps  []Gap     `json:"gaps"`
 }
 
-// NewGapList converts the gaps in the replicated state. It includes a provisional gap only if it is an ongoing silence,
-// because other provisional gaps usually disappear within seconds.
+// NewGapList converts the gaps in the replicated state. It includes a provisional gap (ID is 0) only if it is an
+// ongoing silence (To is 0), because other provisional gaps usually disappear within seconds.
 func NewGapList(records []fsm.GapRecord, since int64) GapList {
 	list := GapList{Since: timeOf(since), Gaps: []Gap{}}
 	for i := range records {

@@ -74,13 +74,15 @@ func (g *Gap) IsOwnFault() bool {
 	return g.ID != 0 && g.Group != "" && (g.Cause == fsm.CauseAway || g.Cause == fsm.CauseRejected)
 }
 
-// IsInheritedFrom reports whether this is a destination's gap that a refill of a group's gap has left behind.
+// IsInheritedFrom reports whether g is what remains of the group's gap parent at one destination. A refill writes to
+// one destination only. It closes the group's gap, and leaves such a gap for each other destination.
 func (g *Gap) IsInheritedFrom(parent *Gap) bool {
 	isAlike := g.Tenant == parent.Tenant && g.Group == parent.Group && g.Cause == parent.Cause
 	return g.Destination != "" && parent.Destination == "" && isAlike && g.From.Before(parent.To) && parent.From.Before(g.To)
 }
 
-// SetRefills sets Refills and Refill.
+// SetRefills sets Refills, and points Refill at the one to show first: the first that was given up, or else the first
+// of all.
 func (g *Gap) SetRefills(refills []GapRefill) {
 	g.Refills = refills
 	if len(refills) > 0 {
@@ -107,6 +109,8 @@ func (g *Gap) RefillText() string {
 	return strings.Join(sentences, " ")
 }
 
+// describe returns a sentence that reports whether the automatic refill is running, waiting or given up, and why. gap
+// is how the sentence names the gap, such as "gap 3 at lts".
 func (r *GapRefill) describe(gap string) string {
 	reason, after := cmp.Or(refillTexts[r.Reason], string(r.Reason)), ""
 	if r.Reason == RefillIncomplete && r.Failure == "" {

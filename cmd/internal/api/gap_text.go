@@ -24,13 +24,15 @@ func (g *Gap) IsNews(now time.Time) bool {
 	return g.State == GapOpen && now.Sub(g.FoundAt) < GapProblemFor
 }
 
-// IsProblem reports whether the gap is recent and open (see IsNews), and was caused by highlander. Silent sources are a
-// problem only while they are silent, and an operator who skips a backlog already knows about the gap.
+// IsProblem reports whether the status lists the gap as a problem: it is recent and open (see IsNews), and was caused
+// by highlander. Silent sources are a problem only while they are silent, and an operator who skips a backlog already
+// knows about the gap.
 func (g *Gap) IsProblem(now time.Time) bool {
 	return g.IsNews(now) && !g.Lasts() && g.Cause != fsm.CauseSilent && g.Cause != "skipped"
 }
 
-// IsDismissed reports whether an operator has accepted the loss of the gap's samples.
+// IsDismissed reports whether an operator has accepted the loss of the gap's samples, by acknowledging the gap or by
+// skipping the backlog that had them.
 func (g *Gap) IsDismissed() bool { return g.State == GapAcknowledged || g.Cause == "skipped" }
 
 // GroupText returns the name of the gap's group, with its tenant; it is empty if there is none.
@@ -109,7 +111,8 @@ type GapSummary struct {
 	Provisional int `json:"provisional"`
 }
 
-// SummarizeGaps sums up the gaps of the state. It returns nil below feature level 5.
+// SummarizeGaps counts the gaps of the state for the status. since is when the recording of gaps began. If it is 0, as
+// below feature level 5, the result is nil.
 func SummarizeGaps(records []fsm.GapRecord, since int64, now time.Time) *GapSummary {
 	if since == 0 {
 		return nil
@@ -131,7 +134,8 @@ func SummarizeGaps(records []fsm.GapRecord, since int64, now time.Time) *GapSumm
 	return s
 }
 
-// clause returns the last clause of Document.Summary.
+// clause returns the last clause of Document.Summary, with the most urgent fact about gaps. If there is none, it says
+// since when the data has no gaps, the more precisely the more recent that is.
 func (s *GapSummary) clause() string {
 	switch {
 	case s.Recent > 0:

@@ -32,7 +32,7 @@ func (d DestinationStatus) LinkText() string {
 	return strings.Join(facts, ", ")
 }
 
-// LagSeconds is the age of the backlog without the time that samples wait on purpose.
+// LagSeconds returns the age of the backlog, without the time that samples wait on purpose for batch_send_deadline.
 func (d DestinationStatus) LagSeconds() float64 {
 	return max(d.Backlog.OldestSeconds-d.DeadlineSeconds, 0)
 }

@@ -33,7 +33,8 @@ func (p PathStatus) StateText() string {
 	return p.State
 }
 
-// AsSource returns the status of one path of a server as if it were a source.
+// AsSource returns the status of one path of a server as if it were a source. The result has the path's own times, and
+// the server's other fields. Its state is standby or silent, never current.
 func (p PathStatus) AsSource(server *SourceStatus) SourceStatus {
 	s := *server
 	s.Paths = nil

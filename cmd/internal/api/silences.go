@@ -10,7 +10,8 @@ import (
 // silence after 20 s, but a restart of Prometheus can take that long.
 const silenceShownAfter = 40 * time.Second
 
-// ShownGaps returns the gaps of the state, without the silences that are still too short to be a gap.
+// ShownGaps returns the gaps of the state, without the ongoing silences of groups that are still too short to report.
+// since is when the recording of gaps began.
 func ShownGaps(state *fsm.FSM, now time.Time) (gaps []fsm.GapRecord, since int64) {
 	all, since := state.Gaps()
 	for i := range all {

@@ -30,8 +30,9 @@ type OwnTarget struct {
 	OfStandby string `json:"of_standby"`
 }
 
-// SumThroughput adds up the throughput of groups for display. It counts pending samples as incoming, because nearly all
-// of them will turn out to be covered. Without them, a new pair would appear to save nothing.
+// SumThroughput adds up the throughput of groups for display. It counts pending samples, which are still in the standby
+// buffer, as incoming, because nearly all of them will turn out to duplicate the current source's. Without them, a new
+// pair would appear to save nothing.
 func SumThroughput(groups ...GroupStatus) (sum Throughput) {
 	for i := range groups {
 		sum.In += groups[i].Throughput.In + groups[i].StandbySamples.Pending

@@ -76,7 +76,8 @@ func (t *Top) SeriesText(of Traffic) string {
 	return t.seriesCountText(of.Series)
 }
 
-// NewSeriesText returns the number of a line's new series.
+// NewSeriesText formats how many series of a line did not appear in the previous minute, or returns "unknown" if that
+// minute could not be read.
 func (t *Top) NewSeriesText(of Traffic) string {
 	if of.NewSeries == nil {
 		return "unknown"
@@ -84,6 +85,8 @@ func (t *Top) NewSeriesText(of Traffic) string {
 	return t.seriesCountText(*of.NewSeries)
 }
 
+// seriesCountText formats a number of series, with "at least" if it is a lower bound, or "about" if it is scaled up
+// from a sample.
 func (t *Top) seriesCountText(count int) string {
 	if t.SeriesSampled && !t.SeriesAtLeast {
 		return "about " + text.Number(count)

@@ -92,6 +92,8 @@ func (d *Document) Proofs() (texts []string) {
 	return texts
 }
 
+// verifiedRangeText returns a sentence that says for which period, and for which series, verify has found the
+// destination complete. groups is the number of groups in the cluster; the sentence mentions it if fewer were compared.
 func (v *Verification) verifiedRangeText(groups uint64) string {
 	if v.Proven.To.IsZero() {
 		return v.Destination + " is not verified."

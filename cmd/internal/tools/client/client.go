@@ -127,7 +127,8 @@ func (c *Client) Do(ctx context.Context, r Request, result any) error {
 const attemptsMax = 60
 
 // DoPatiently retries a request until the cluster can accept it, for example while the cluster is full or has no
-// leader. wait is called between attempts, and stops the retries by returning an error.
+// leader. wait is called between attempts, and stops the retries by returning an error. It retries a 503 without limit,
+// and gives up after attemptsMax requests without a response.
 func (c *Client) DoPatiently(ctx context.Context, r Request, result any, wait func(reason error) error) error {
 	for unanswered := 0; ; {
 		err := c.Do(ctx, r, result)

@@ -9,7 +9,8 @@ import (
 	"github.com/highlander-io/highlander/config"
 )
 
-// checkConfig reads the configuration and checks it without the network.
+// checkConfig reads the configuration and checks it without the network. It checks the file, completed by the running
+// node's flags, or else the configuration that the node reports. The later checks use the result, d.config.
 func (d *doctor) checkConfig() {
 	var err error
 	var warnings, more []config.Warning

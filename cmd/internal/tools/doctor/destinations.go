@@ -16,7 +16,8 @@ import (
 )
 
 // checkDestinations checks each destination. It must not be highlander itself, its clock must be right, and it must
-// accept a new and an old sample.
+// accept a new and an old sample. A new sample can make a storage refuse an older backlog. So if the backlog is old,
+// only a sample of its age is sent, and if its age is unknown (mayWrite is false), none.
 func (d *doctor) checkDestinations(tenant string) {
 	if len(d.config.RemoteWrite) == 0 {
 		d.addFinding(api.Critical, "there is no destination: writes are rejected", "Add one under remote_write.")
@@ -66,7 +67,8 @@ func (d *doctor) probeWithoutSamples(r *config.RemoteWrite, tenant string, succe
 	d.addFinding(success.Severity, r.Name+success.Text, success.Action)
 }
 
-// probeForBacklog sends a destination one sample that is as old as the oldest backlog.
+// probeForBacklog sends a destination one sample that is as old as the oldest backlog. That shows whether the storage
+// will accept the backlog. A new sample is not sent, because the storage might then refuse the backlog as too old.
 func (d *doctor) probeForBacklog(r *config.RemoteWrite, tenant string) {
 	switch tooOld, err := d.sendSample(r, tenant, d.backlogAge); {
 	case tooOld:
@@ -113,7 +115,8 @@ func (d *doctor) sendSample(r *config.RemoteWrite, tenant string, age time.Durat
 	return d.send(r, tenant, time.Now().Add(-age))
 }
 
-// send sends a sample with this timestamp, or none for the zero time.
+// send sends a sample with this timestamp, or none for the zero time. tooOld reports whether the destination has
+// refused the sample for its age. If the destination does not respond in time, err is errNoAnswer.
 func (d *doctor) send(r *config.RemoteWrite, tenant string, at time.Time) (tooOld bool, err error) {
 	ctx, cancel := context.WithTimeoutCause(d.ctx, 2*doctorTimeout, errNoAnswer)
 	defer cancel()

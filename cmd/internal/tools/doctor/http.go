@@ -15,7 +15,8 @@ import (
 // answerBytesMax bounds how much of a status document is read.
 const answerBytesMax = 64 << 20
 
-// isOwnCluster reports whether the highlander at a URL belongs to the cluster of the running node.
+// isOwnCluster reports whether the highlander at a URL belongs to the cluster of the running node. A destination with
+// that URL would send the cluster's samples back to it.
 func (d *doctor) isOwnCluster(base string) bool {
 	response, err := doctorClient().Get(base + "/api/v1/status")
 	if err != nil {

@@ -12,7 +12,9 @@ import (
 // marginReserve is added to an interval for the time that a scrape needs to arrive.
 const marginReserve = time.Minute
 
-// checkMargin compares standby.margin with the longest scrape interval that the leader has measured.
+// checkMargin compares standby.margin with the longest scrape interval that the leader has measured. The margin is how
+// far back a standby's samples are kept for a switchover. If a job is scraped less often than that, a switchover can
+// lose one of its scrapes.
 func (d *doctor) checkMargin() {
 	var slowest api.SlowestJob
 	var group string

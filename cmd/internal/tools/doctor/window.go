@@ -38,9 +38,10 @@ func exactly(d time.Duration) string {
 	return model.Duration(d.Round(time.Second)).String()
 }
 
-// probeWindow tests the nine tenths of the configured window that delivery relies on. The series already has a current
-// sample, so an older sample is out of order and does not advance the storage's clock. After each refusal it halves the
-// age, so at most one old sample is stored.
+// probeWindow checks that a storage accepts samples as old as its configured out_of_order_time_window says. It tests
+// the nine tenths of the window that delivery relies on. The series already has a current sample, so an older sample is
+// out of order and does not advance the storage's clock. After each refusal it halves the age to estimate the real
+// window, so at most one old sample is stored.
 func (d *doctor) probeWindow(r *config.RemoteWrite, tenant string, window time.Duration) {
 	age := window - window/10
 	ctx, cancel := context.WithTimeout(d.ctx, 4*doctorTimeout) // two samples
