@@ -16,6 +16,8 @@ import (
 // socketPathMax is the length of the longest path of a unix socket.
 const socketPathMax = len(syscall.RawSockaddrUnix{}.Path) - 1
 
+// checkDataDirectory checks that storage.path can be a directory, and that the admin socket in it fits the system's
+// limit for the path of a unix socket.
 func checkDataDirectory(c *checker) {
 	path := c.Storage.Path
 	if info, err := os.Stat(path); err == nil && !info.IsDir() || errors.Is(err, syscall.ENOTDIR) {
@@ -27,6 +29,8 @@ func checkDataDirectory(c *checker) {
 	}
 }
 
+// checkPortsDiffer rejects a cluster port that collides with the web port: the same number, on the same host or with
+// one of them listening on all addresses. Port 0 lets the system choose, and never collides.
 func checkPortsDiffer(c *checker) {
 	webHost, webPort, _ := net.SplitHostPort(c.Web.ListenAddress) // Validate has checked both addresses
 	host, port, _ := net.SplitHostPort(c.Cluster.BindAddress)

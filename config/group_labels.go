@@ -25,6 +25,8 @@ func (p LabelPair) MarshalYAML() (any, error) {
 	}{p.groupLabels(), p.Replica}, nil
 }
 
+// isListOfGroupLabels reports whether n is a list under sources.labels[i].group. That key takes one label name or a
+// list of them, although its field is a string.
 func isListOfGroupLabels(n *yaml.Node, key string) bool {
 	return n.Kind == yaml.SequenceNode && indices.ReplaceAllString(key, "") == "sources.labels.group"
 }

@@ -65,6 +65,8 @@ func ParseSelector(selector string) ([]*labels.Matcher, error) {
 
 func isQuoted(text string) bool { return strings.IndexAny(text, "\"'`") == 0 }
 
+// unquote returns the value of a PromQL string in any of its three kinds of quotes, or text itself if it has none. Go
+// allows only one character in single quotes, so these are rewritten as double quotes first.
 func unquote(text string) (string, error) {
 	if !isQuoted(text) {
 		return text, nil

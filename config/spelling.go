@@ -145,6 +145,8 @@ func (c *Config) respellChoices() {
 	}
 }
 
+// respellChoice replaces *value by the choice that it equals except for case, surrounding spaces, and dashes in place
+// of underscores. Any other value is left for Validate to report.
 func respellChoice(value *string, choices ...string) {
 	typed := strings.ReplaceAll(strings.TrimSpace(*value), "-", "_")
 	for _, choice := range choices {

@@ -16,6 +16,7 @@ var variablePattern = regexp.MustCompile(`\$?\$\{([A-Za-z_][A-Za-z0-9_]*)(:-[^}]
 
 // expandVariables replaces the variables in all values below n. It works on the parsed file, so that the value of a
 // variable needs no quoting and cannot add keys. regex is the regex of the relabelling rule to which n belongs, if any.
+// In such a rule, ${name} may refer to a named group of the regex, and is then left alone.
 func (d *decoder) expandVariables(n *yaml.Node, regex string) {
 	if n.Kind == yaml.ScalarNode {
 		d.warnOfOtherSpellings(n, regex)
@@ -51,8 +52,9 @@ func (d *decoder) warnOfOtherSpellings(n *yaml.Node, regex string) {
 	}
 }
 
-// valueOfVariable returns the replacement for a match of variablePattern. If d.getenv is nil, it returns the match
-// unchanged.
+// valueOfVariable returns the replacement for a match of variablePattern. It returns the match unchanged if it names a
+// group of the relabelling rule's regex, or if --config.expand-env is off (d.getenv is nil). A variable that is empty
+// and has no default is an error.
 func (d *decoder) valueOfVariable(reference string, line int, regex string) string {
 	match := variablePattern.FindStringSubmatch(reference)
 	name, isEscaped := match[1], strings.HasPrefix(reference, "$$")

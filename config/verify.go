@@ -27,6 +27,8 @@ type Verify struct {
 
 const ignoreKey = "verify.ignore"
 
+// validateVerify checks the section verify, and the verify sections of the destinations. If the leader is to run verify
+// or refill automatically, they must name the servers and the storage.
 func validateVerify(c *checker) {
 	v := c.Verify
 	for i, address := range v.Prometheus {

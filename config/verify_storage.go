@@ -37,6 +37,8 @@ func (c *Config) VerifyOf(destination string) Verify {
 	return v
 }
 
+// topLevelDestination returns the destination to which the storage keys of the top-level section verify apply: the one
+// that verify.destination names, or else the only one. Otherwise it returns "".
 func (c *Config) topLevelDestination() string {
 	if c.Verify.Destination == "" && len(c.RemoteWrite) == 1 {
 		return c.RemoteWrite[0].Name
@@ -61,6 +63,8 @@ type storageKey struct {
 	values []string
 }
 
+// keys returns all keys of the section in a fixed order, with normalized values, so that two sections can be compared
+// key by key.
 func (s StorageVerify) keys() []storageKey {
 	return []storageKey{
 		{"query_url", unlessEmpty(s.QueryURL)},

@@ -43,6 +43,8 @@ func warnOfTinySizes(c *checker) {
 	}
 }
 
+// warnOfTildeDirectory warns if storage.path still begins with ~, which then names a directory and not the home
+// directory. expandHome leaves it if that directory already has data, or if HOME is not set.
 func warnOfTildeDirectory(c *checker) {
 	switch path := c.Storage.Path; {
 	case !startsWithTilde(path):
@@ -98,6 +100,8 @@ var secretFileKeys = []string{"username_file", "password_file", "credentials_fil
 // byteOrderMarks are the byte order marks of UTF-8 and UTF-16, which Windows editors and shells write.
 var byteOrderMarks = []string{"\xef\xbb\xbf", "\xff\xfe", "\xfe\xff"}
 
+// warnOfSecretFiles warns of files with credentials that are empty or begin with a byte order mark. Either would show
+// only as a failed authentication.
 func warnOfSecretFiles(c *checker) {
 	visitFilePaths(reflect.ValueOf(c.Config).Elem(), "", func(key, path string) {
 		if !slices.Contains(secretFileKeys, key[strings.LastIndex(key, ".")+1:]) {

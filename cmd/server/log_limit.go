@@ -15,7 +15,8 @@ const (
 )
 
 // chooseLimit returns the storage settings that determine the log's limit after a reload, and that limit. The keys that
-// a reload cannot change keep their values from startup.
+// a reload cannot change keep their values from startup. The limit in force stays if its settings are unchanged, or if
+// the new limit would hold fewer than segmentsMin segments of the size that was chosen at startup.
 func (r *reloader) chooseLimit(next config.Storage) (wanted config.Storage, limit config.Bytes, err error) {
 	started := r.options.Config.Storage
 	next.Path = started.Path
@@ -52,6 +53,8 @@ func (r *reloader) raiseLimitIfDiskGrew() {
 	r.logger.Info("the disk has more space, so the log's size limit was raised", "max_bytes", int64(limit))
 }
 
+// applyConfig makes running the configuration in force, and passes on the log's size limit and the margin that it keeps
+// for switchovers.
 func (r *reloader) applyConfig(running *config.Config) {
 	r.config.Store(running)
 	r.storage.SetMaxBytes(int64(running.Storage.MaxBytes))

@@ -5,14 +5,17 @@ import (
 	"github.com/highlander-io/highlander/config"
 )
 
+// regroupBytes returns how much memory delivery may use now to regroup a backlog by series, which makes it smaller to
+// send.
 func (s *Server) regroupBytes() int64 {
 	budget := memory.Current()
 	return spareMemory(s.Config(), budget.Own, budget.Shared)
 }
 
-// spareMemory returns the memory that is left for regrouping after reserving enough for the node, its fills and a burst
-// of requests. A node without its own memory limit takes only a share, because Prometheus may need most of the machine
-// or the systemd slice.
+// spareMemory returns the memory that is left for regrouping a backlog by series, after reserving enough for the node,
+// for its fills (the samples that it takes from standbys), and for a burst of requests. own is this process's memory
+// limit, and exceeds shared if there is none. shared is the memory of the machine or the systemd slice. A node without
+// its own limit takes only a share of that, because Prometheus may need most of it.
 func spareMemory(c *config.Config, own, shared int64) int64 {
 	const (
 		nodeBytes    = 192 * config.MiB

@@ -35,7 +35,8 @@ func Repair(ctx context.Context, c config.Config, force bool) (result RepairResu
 	return repair.Run(ctx, repair.Options{Config: &c, SegmentBytes: segmentBytes(c.Storage), Force: force, Now: time.Now()})
 }
 
-// completeRepair restores the backlog of configured destinations that the last repair did not know about.
+// completeRepair restores the backlog of configured destinations that the last `wal repair` did not know about, because
+// the damaged log had no record of them. Each gets all batches in the log.
 func (s *Server) completeRepair(ctx context.Context) (err error) {
 	c := *s.Config()
 	if !cluster.HasNode(c.Storage.Path) {

@@ -9,8 +9,9 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// listRepairLoss keeps the list of gaps in sync with the loss file that a repair has left in the data directory. A
-// repair below feature level 5 could not add the gap itself, and `wal acknowledge` only removes the file.
+// listRepairLoss keeps the list of gaps in sync with the loss file, in which `wal repair` records the samples that it
+// could not save. A repair below feature level 5, which has no list of gaps, could not add the gap itself, and `wal
+// acknowledge` only removes the file. It returns once there is no such file and nothing is left to acknowledge.
 func (s *Server) listRepairLoss(ctx context.Context) error {
 	for range loop.Ticks(ctx, upkeepInterval) {
 		loss, err := datadir.ReadLoss(s.Config().Storage.Path)
@@ -34,7 +35,8 @@ func (s *Server) listRepairLoss(ctx context.Context) error {
 }
 
 // lossCommand returns the command that brings the list of gaps in sync with a node's loss file, or nil if none is
-// needed.
+// needed. While the file records a loss, the command adds its gap unless that is listed. Once `wal acknowledge` has
+// removed the file, the command acknowledges the node's gap.
 func lossCommand(loss datadir.Loss, node string, listed []fsm.GapRecord) *fsm.GapOp {
 	if loss.Entries > 0 {
 		gap := loss.Gap(node)

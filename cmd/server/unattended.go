@@ -8,6 +8,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
+// child returns what the node needs to start verify or refill as a child process that talks to its admin socket.
 func (o *Options) child() unattended.Child {
 	return unattended.Child{Binary: o.Binary, Socket: AdminSocket(o.Config.Storage.Path)}
 }
@@ -23,6 +24,7 @@ func (s *Server) runner() *unattended.Runner {
 	}
 }
 
+// proofs returns the keeper that stores the results of verify in the replicated state.
 func (s *Server) proofs() proof.Keeper {
 	return proof.Keeper{
 		State:     s.state,
