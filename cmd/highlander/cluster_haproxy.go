@@ -32,7 +32,8 @@ type haproxyPlan struct {
 	isNew  bool // an existing file stays as it is, because the operator may have edited it
 }
 
-// planHAProxy makes the configuration for all nodes of the plan.
+// planHAProxy prepares the HAProxy configuration for all nodes of the plan, without writing it. An existing file is
+// kept, because the operator may have edited it. For a new cluster, an existing file with other content is an error.
 func planHAProxy(plan *clusterPlan) (haproxyPlan, error) {
 	nodes := slices.Concat(plan.existing, plan.added)
 	port := findUnusedPort(nodes, defaultHAProxyPort)

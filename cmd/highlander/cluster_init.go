@@ -100,6 +100,8 @@ func (c *invocation) makeNodeFiles(plan *clusterPlan) ([]newFile, error) {
 }
 
 // findOrMakeCA returns the CA in the plan's directory, or creates one. For a new CA it also returns the files to write.
+// It creates a CA only for a new cluster. An existing CA must be able to sign, and the existing nodes must trust it, or
+// they would refuse the new nodes.
 func (c *invocation) findOrMakeCA(plan *clusterPlan) (certificate []byte, ca tls.Certificate, files []newFile, _ error) {
 	file := filepath.Join(plan.dir, "ca")
 	certificate, errCertificate := os.ReadFile(file + ".crt")
@@ -147,6 +149,8 @@ func writeNewFiles(files []newFile) error {
 	return nil
 }
 
+// createFile writes and syncs a new file that only its owner may read. It fails if the file exists, and leaves no
+// partial file behind.
 func createFile(f newFile) error {
 	if err := os.MkdirAll(filepath.Dir(f.path), 0o700); err != nil {
 		return err

@@ -146,6 +146,7 @@ func (p *clusterPlan) addNodes(arguments []string) error {
 	return nil
 }
 
+// describeConflict returns why the new node n cannot be in one cluster with other, or an empty string if it can.
 func describeConflict(n, other plannedNode) string {
 	switch {
 	case n.name == other.name:
@@ -226,7 +227,9 @@ const verifyComment = `
 #  refill_gaps: true
 `
 
-// configurationOf returns the configuration file of a new node.
+// configurationOf returns the configuration file of a new node. If the cluster already has nodes, it is a copy of an
+// existing node's file, with the new node's own name, addresses and paths. A node on a loopback address keeps its data
+// in its folder; any other node uses the paths of the Linux package.
 func (p *clusterPlan) configurationOf(n plannedNode) ([]byte, error) {
 	_, port, _ := net.SplitHostPort(n.address)
 	_, webPort, _ := net.SplitHostPort(n.web)

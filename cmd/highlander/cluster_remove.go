@@ -32,9 +32,9 @@ func removeNode(c *invocation) error {
 	return nil
 }
 
-// describePathRemoval returns instructions for the servers that have a path to a removed node, or an empty string if
-// there are none. On a reload, Prometheus waits for the dead queue while holding a lock. Reloading both servers of a
-// pair at the same time would therefore interrupt monitoring.
+// describePathRemoval returns instructions for the servers that have a path (a remote_write entry of its own) to a
+// removed node, or an empty string if there are none. On a reload, Prometheus waits for the dead queue while holding a
+// lock. Reloading both servers of a pair at the same time would therefore interrupt monitoring.
 func describePathRemoval(groups []api.GroupStatus, node string) string {
 	hasPath := func(s api.SourceStatus) bool {
 		return slices.ContainsFunc(s.Paths, func(p api.PathStatus) bool { return p.Name == node })

@@ -86,6 +86,8 @@ func (s nextSteps) printHAProxy() {
 		"  remote_write:\n    - url: %s\n", writeURL(s.proxy.listen, "prod", "a"))
 }
 
+// printPaths prints the alternative to HAProxy: a remote_write entry for each node. highlander_path tells the entries
+// of one server apart, so a single node needs none.
 func (s nextSteps) printPaths() {
 	fmt.Fprintln(s.out, "\nOr, without HAProxy, let each server write to every node. See docs/clusters.md for the cost.\n  remote_write:")
 	for _, n := range s.plan.added {

@@ -27,6 +27,8 @@ func exportCommand(p *program, selection []cli.Flag) *cli.Command {
 	}
 }
 
+// exportDeadLetters runs `dead-letter export`. It prints the samples that destinations have refused as OpenMetrics
+// text, and reports on standard error what that format cannot represent.
 func exportDeadLetters(c *invocation) error {
 	letters, err := selectForExport(c)
 	if err != nil {

@@ -113,7 +113,8 @@ func (c *invocation) printRefills(gaps []api.Gap) {
 	}
 }
 
-// proposeRefill prints the command for the newest open gap.
+// proposeRefill prints the refill command for the newest open gap, if there is one. That command restores the missing
+// samples from the Prometheus servers.
 func (c *invocation) proposeRefill(gaps []api.Gap) {
 	for _, g := range slices.Backward(gaps) {
 		if command := g.RefillCommand(); command != "" && g.State == api.GapOpen {
@@ -127,6 +128,7 @@ func (c *invocation) proposeRefill(gaps []api.Gap) {
 	}
 }
 
+// acknowledgeGaps runs `gap acknowledge`. The selected gaps stay listed, but are no longer reported as a problem.
 func acknowledgeGaps(c *invocation) error {
 	command, err := readGapSelection(c)
 	if err != nil {
@@ -151,6 +153,8 @@ func acknowledgeGaps(c *invocation) error {
 	return c.out.printDone(effect, "Acknowledged: %s.", text.Count(len(effect.Gaps), "gap"))
 }
 
+// acknowledgeFindings runs `gap acknowledge --findings`. Findings are the periods in which verify has found a storage
+// to differ from the servers. They can be selected only by destination.
 func acknowledgeFindings(c *invocation, selected api.GapChange) error {
 	if c.Args().Present() || selected.Group != "" {
 		return usageErrorf(c.Context, "--findings: expected neither an ID nor --group")

@@ -62,6 +62,7 @@ func (m *openMetrics) addBody(protocol wire.Protocol, body []byte) error {
 	return nil
 }
 
+// addV2 adds the samples of a decompressed remote write 2.0 request, whose labels are references to a table of symbols.
 func (m *openMetrics) addV2(raw []byte) error {
 	var request writev2.Request
 	if err := request.Unmarshal(raw); err != nil {
@@ -84,6 +85,7 @@ func (m *openMetrics) addV2(raw []byte) error {
 	return nil
 }
 
+// addSeries collects the samples of a series, and counts in m.leftOut those that OpenMetrics text cannot represent.
 func (m *openMetrics) addSeries(labels []prompb.Label, samples []prompb.Sample, histograms int) {
 	m.leftOut[leftOutHistogram] += histograms
 	series, isValid := formatSeries(labels)
@@ -102,7 +104,8 @@ func (m *openMetrics) addSeries(labels []prompb.Label, samples []prompb.Sample, 
 var labelEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 
 // formatSeries formats a series, for example up{job="a"}. Names outside the legacy character set are quoted, as in
-// Prometheus 3.
+// Prometheus 3. isValid is false if the series has no metric name, or a label that is unnamed, repeated or not UTF-8.
+// It sorts labels in place.
 func formatSeries(labels []prompb.Label) (series seriesText, isValid bool) {
 	quote := func(s string) string { return `"` + labelEscapes.Replace(s) + `"` }
 	slices.SortFunc(labels, func(a, b prompb.Label) int { return strings.Compare(a.Name, b.Name) })

@@ -43,6 +43,8 @@ type refillRun struct {
 	result *refill.Outcome
 }
 
+// refillStorage runs `refill`, which restores missing samples from the Prometheus servers. It exits with status 1
+// unless the storage is complete afterwards. --unattended marks a run that the leader has started.
 func refillStorage(c *invocation) error {
 	common, err := newComparison(c)
 	if err != nil {
@@ -115,6 +117,8 @@ func (r *refillRun) applyGap() error {
 	return nil
 }
 
+// run compares the storage with the servers, plans what to send, asks for confirmation, and sends it. The outcome is in
+// r.result.
 func (r *refillRun) run() (err error) {
 	if r.gap != 0 {
 		if err := r.applyGap(); err != nil {
@@ -151,7 +155,9 @@ func (r *refillRun) run() (err error) {
 	return err
 }
 
-// recordResolved reports the last comparison to the cluster, which resolves the findings that it no longer shows.
+// recordResolved reports the last comparison to the cluster, which resolves the findings of earlier verify runs that it
+// no longer shows. It neither adds findings nor extends the verified period. Below feature level 8, the cluster cannot
+// record such a run.
 func (r *refillRun) recordResolved(outcome *refill.Outcome) {
 	if report := cmp.Or(outcome.After, outcome.Before); report != nil && r.recorded != nil && r.level >= fsm.Level8 {
 		r.recorded.OnlyResolves = true
@@ -166,7 +172,9 @@ func (r *refillRun) newRun() *refill.Run {
 	})
 }
 
-// confirmPlans describes what would be sent and asks for confirmation, unless --yes is set.
+// confirmPlans describes what would be sent and asks for confirmation, unless --yes is set. A plan has the periods to
+// read again from the servers. With --match, its estimate covers only the matching series. All series are sent unless
+// --only-matching is set too, so the estimate is then made again.
 func (r *refillRun) confirmPlans(plans []*verify.Plan) error {
 	if yes, err := r.flagIsOn("yes"); yes || err != nil {
 		return err
@@ -199,6 +207,8 @@ func (r *refillRun) confirmPlans(plans []*verify.Plan) error {
 		text.Duration(length), amount, r.destination, remark)
 }
 
+// printResult prints what the refill has sent, what it has left out and why, the comparison after sending
+// (result.After), and what remains to be done.
 func (r *refillRun) printResult() {
 	result := r.result
 	if result.After == nil {

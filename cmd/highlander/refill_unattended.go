@@ -34,6 +34,8 @@ func (r *refillRun) runUnattended() error {
 	return errors.Join(err, r.out.print(attempt, func() { r.say("%s", attempt.Reason) }))
 }
 
+// attempt refills the gap of --gap without asking for confirmation. The returned Attempt tells the leader how the run
+// has ended, also after an error. With --send-nothing it only closes the gap if that is already complete.
 func (r *refillRun) attempt() (_ api.Attempt, err error) {
 	if err := r.applyGap(); err != nil {
 		return api.Attempt{Reason: api.RefillFailed, Failure: r.describeFailure(err)}, err

@@ -27,6 +27,9 @@ func replayCommand(p *program) *cli.Command {
 	}
 }
 
+// replayDestination runs `destination replay`, which sends a destination the delivered samples that the log still has.
+// It starts the replay and follows it until it ends. --cancel stops a replay instead, and --give-up releases the
+// samples that are kept for one.
 func replayDestination(c *invocation) error {
 	command := api.ReplayChange{Op: api.ReplayOpPlan, Name: c.Args().First()}
 	switch starts := c.IsSet("since") || c.Bool("detach"); {
@@ -87,6 +90,8 @@ func describePlan(e api.ReplayEffect) string {
 		timeText(e.OldestAt), timeText(e.NewestAt))
 }
 
+// giveUpHeld releases the samples that a destination has refused as too old, and that the log keeps for a replay. If
+// there are any, it asks for confirmation first.
 func (c *invocation) giveUpHeld(name string) error {
 	doc, err := c.readReplicatedState()
 	if err != nil {
@@ -101,6 +106,8 @@ func (c *invocation) giveUpHeld(name string) error {
 	return c.endReplay(api.ReplayChange{Op: api.ReplayOpGiveUp, Name: name}, "Gave up %s that %s has refused as too old.")
 }
 
+// endReplay sends a cancel or give-up command. done is the format of the message to print, and gets the number of
+// samples and the destination's name.
 func (c *invocation) endReplay(command api.ReplayChange, done string) error {
 	var effect api.ReplayEffect
 	if err := c.nodeClient().post(api.ReplayPath, command, &effect); err != nil {

@@ -9,6 +9,8 @@ import (
 	"github.com/highlander-io/highlander/config"
 )
 
+// readPeriod returns the period from --since to --until. An end in the future becomes now, and an empty period is a
+// usage error.
 func (c *invocation) readPeriod() (compare.Period, error) {
 	now := c.now()
 	var times [2]time.Time

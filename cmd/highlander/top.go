@@ -37,6 +37,8 @@ func topCommand(p *program) *cli.Command {
 	}
 }
 
+// showTop runs `top`, which lists the groups, jobs and metrics that send the most. With --drop-rule it prints the
+// relabelling rule that drops the selected job or metric instead.
 func showTop(c *invocation) error {
 	limit := c.Uint64("limit")
 	if limit < 1 || limit > api.TopLinesMax {

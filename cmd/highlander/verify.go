@@ -54,6 +54,8 @@ func comparisonFlags() []cli.Flag {
 	}
 }
 
+// verifyStorage runs `verify`. It compares the storage with the Prometheus servers, reports the result to the cluster
+// if there is one, and prints it. It exits with status 1 unless the storage is complete.
 func verifyStorage(c *invocation) error {
 	run, err := newComparison(c)
 	if err != nil {
@@ -100,11 +102,13 @@ type comparison struct {
 	recorded        *proof.Run // what the cluster is told; nil if it keeps nothing of this run
 }
 
-// visibilityDelay returns how long a storage may take until confirmed samples are visible to queries.
+// visibilityDelay returns how long a storage may take until confirmed samples are visible to queries. That is 3 s with
+// the default watchInterval.
 func (r *comparison) visibilityDelay() time.Duration { return 3 * r.watchInterval / 2 }
 
 // firstContactTimeout returns how long to retry a server that has not responded yet: long enough for a restart, but
-// short enough to report a mistyped address soon.
+// short enough to report a mistyped address soon. That is 30 s with the default watchInterval. An automatic refill of a
+// gap does not retry.
 func (r *comparison) firstContactTimeout() time.Duration {
 	if r.Bool("unattended") && r.IsSet("gap") { // the leader tries again, and other gaps are waiting
 		return 0
@@ -162,7 +166,8 @@ func newComparison(c *invocation) (*comparison, error) {
 // must.
 func (c *invocation) namesEndpoints() bool { return c.IsSet("prometheus") && c.IsSet("query-url") }
 
-// open reads the configurations of the node and of the servers.
+// open reads the configurations of the servers, and prepares r.checker. It first reads the node's configuration if
+// usesNode is set, or if the flags do not name both the servers and the storage.
 func (r *comparison) open(usesNode bool) (err error) {
 	if usesNode || !r.namesEndpoints() {
 		if err := r.readNode(); err != nil {
@@ -213,10 +218,14 @@ func (r *comparison) readEndpoints(configured config.Verify) error {
 	return r.checkEndpoints()
 }
 
+// endpointOf returns a server or storage at address, with the HTTP settings in the file that configFlag names. The
+// names of both flags are kept for error messages.
 func (c *invocation) endpointOf(address, urlFlag, configFlag string) fetch.Endpoint {
 	return fetch.Endpoint{URL: address, ConfigFile: c.String(configFlag), URLFlag: "--" + urlFlag, ConfigFlag: "--" + configFlag}
 }
 
+// withConfigured adapts an endpoint whose URL is in the node's configuration. It gets the configured file of HTTP
+// settings unless a flag has named one, and error messages name the keys instead of the flags.
 func withConfigured(e fetch.Endpoint, file, urlKey, fileKey string) fetch.Endpoint {
 	e.URLFlag = urlKey
 	if e.ConfigFile == "" {

@@ -12,7 +12,8 @@ import (
 	"github.com/highlander-io/highlander/config"
 )
 
-// parseVerifySettings returns a configuration with only the keys that say what to compare.
+// parseVerifySettings returns a configuration with only the keys that say what to compare. shown is the YAML that a
+// node reports as its configuration.
 func parseVerifySettings(shown string) (*config.Config, error) {
 	var parsed struct {
 		Verify      config.Verify

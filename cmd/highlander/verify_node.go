@@ -26,7 +26,9 @@ func (c *invocation) namesNode() bool {
 }
 
 // readNode reads from the node how it changes samples on their way to the storage, and which servers and storage its
-// configuration says to compare.
+// configuration says to compare. It also prepares r.recorded if the cluster can store the run's result: from feature
+// level 7 on, and only over the admin socket. The web port does not show the configuration, so the default rules are
+// assumed there.
 func (r *comparison) readNode() error {
 	doc, err := r.readReplicatedState()
 	if err != nil && !r.namesNode() {
@@ -102,6 +104,8 @@ func (r *comparison) scopeOf(period compare.Period, activity string) (verify.Sco
 	return scope, backlog.Update(r.ctx, period)
 }
 
+// request describes what this run was asked to compare. From that, package proof decides whether the run counts for the
+// destination, and whether it covers all series and servers.
 func (r *comparison) request() proof.Request {
 	request := proof.Request{
 		Destination: r.destination, QueryURL: r.options.Storage.URL, Tenant: r.options.Tenant,
@@ -114,7 +118,8 @@ func (r *comparison) request() proof.Request {
 }
 
 // record sends the report of a run, or the reason why the run failed, to the cluster. It does nothing if r.recorded is
-// nil.
+// nil. Below feature level 8, the cluster takes only the run's summary. If sending fails, it prints a warning, and the
+// command's own result stands.
 func (r *comparison) record(report *verify.Report, failure error) {
 	run := r.recorded
 	if run == nil {
@@ -134,6 +139,8 @@ func (r *comparison) record(report *verify.Report, failure error) {
 	}
 }
 
+// describeFailure returns a text without secrets that says in which step the run has failed, and how. The step follows
+// from what is set up so far: first r.options.Node, and then r.checker.
 func (r *comparison) describeFailure(err error) string {
 	step := "comparing"
 	if r.checker == nil {

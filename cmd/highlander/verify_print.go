@@ -45,6 +45,8 @@ func (c *invocation) say(format string, args ...any) {
 	c.out.printWrapped("", "", escapeUnprintable(fmt.Sprintf(format, args...)))
 }
 
+// printReport prints, for each group, what was compared, the harmless differences, and the findings, which are the
+// faults in the storage.
 func (r *comparison) printReport(report *verify.Report) {
 	for _, g := range report.Groups {
 		r.say("Compared %s with %s, from %s to %s UTC.", report.Storage, describeServers(g), timeText(report.From), timeText(report.To))
@@ -71,6 +73,7 @@ func (r *comparison) printReport(report *verify.Report) {
 	}
 }
 
+// describeServers lists the servers of a group, followed by the group's name and tenant unless these are the defaults.
 func describeServers(g *verify.GroupReport) string {
 	var names []string
 	if g.Name != config.Default().Sources.DefaultGroup {
@@ -85,6 +88,8 @@ func describeServers(g *verify.GroupReport) string {
 	return fmt.Sprintf("%s (%s)", text.List(g.Servers), strings.Join(names, ", "))
 }
 
+// describeChecked says which series of a group were compared. If the servers' scrapes cover noticeably less than the
+// requested period, it says so too.
 func (r *comparison) describeChecked(report *verify.Report, g *verify.GroupReport) (sentences string) {
 	checked := g.Checked
 	others := fmt.Sprintf("%s of %s", text.Count(checked.OtherSamples, "sample"), text.Count(checked.Instances, "instance"))
@@ -108,6 +113,7 @@ func (r *comparison) describeChecked(report *verify.Report, g *verify.GroupRepor
 	return sentences
 }
 
+// notesOn returns sentences about the circumstances that limit or affect the comparison of a group.
 func (r *comparison) notesOn(g *verify.GroupReport) (notes []string) {
 	add := func(names []string, format string) {
 		if len(names) > 0 {
@@ -130,6 +136,8 @@ func (r *comparison) notesOn(g *verify.GroupReport) (notes []string) {
 	return notes
 }
 
+// printFindings prints a table of the faults that verify has found, and the reasons why refill would not send some of
+// these samples. Without --wide, it shortens the jobs and the example series.
 func (r *comparison) printFindings(findings []verify.Finding) {
 	var reasons verify.Reasons
 	for _, f := range findings {
@@ -195,6 +203,7 @@ func metricOf(series string) string {
 	return name
 }
 
+// shortSeries names the example series of a finding by its metric, and by its job if the finding has only one.
 func shortSeries(f verify.Finding) string {
 	if len(f.Jobs) != 1 || f.Jobs[0] == "" {
 		return metricOf(f.Example)
@@ -264,6 +273,7 @@ func (r *comparison) describeCoverage(report *verify.Report) string {
 const underOtherLabels = "Samples are missing in or next to a period that is stored under other labels. The servers no longer " +
 	"show those labels, so refill cannot restore these samples."
 
+// explainAbsent returns advice for series that the servers have, but that the storage has never stored.
 func (r *comparison) explainAbsent() string {
 	sentences := "A relabelling rule may have dropped the series that are never stored, so refill does not send them. If the " +
 		"storage has refused or lost them instead, run refill with --rules-unchanged. If the storage drops them on purpose, " +

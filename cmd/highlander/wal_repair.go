@@ -40,6 +40,8 @@ func acknowledgeCommand(p *program) *cli.Command {
 	}
 }
 
+// acknowledgeLoss runs `wal acknowledge`. It removes the file in which a repair has recorded lost samples, so that the
+// node stops reporting them as a problem.
 func acknowledgeLoss(c *invocation) error {
 	dir, err := c.dataDir()
 	if err != nil {
