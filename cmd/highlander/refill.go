@@ -239,7 +239,7 @@ func (r *refillRun) printResult() {
 		r.say("A gap extends beyond --since or --until, so the rest of it stays listed.")
 	} else if result.ClosedGaps > 0 && len(result.PartlyRead) == 0 {
 		r.say("Closed the parts of gaps that are now complete. A period in which no server has scraped stays open until " +
-			"you run `highlander gap acknowledge`.")
+			"you run `highlander gap acknowledge ID`.")
 	}
 	for i := range result.Inherited {
 		g := &result.Inherited[i]

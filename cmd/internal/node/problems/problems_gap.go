@@ -148,7 +148,8 @@ func describeSilence(group *api.GroupStatus, gap *api.Gap) api.Problem {
 	p := api.Problem{
 		Subject: SubjectOf(group.ID(), ""), Since: gap.From,
 		Text:   text.Capitalize(GroupText(group.ID())) + " has stopped sending",
-		Action: "Start its senders, or fix their connection to highlander. If the group is permanently gone: `highlander gap acknowledge`",
+		Action: fmt.Sprintf("Start its senders, or fix their connection to highlander. If the group is permanently gone: "+
+			"`highlander gap acknowledge %d`", gap.ID),
 	}
 	if len(names) > 0 {
 		p.Text += ": " + silentText(names)

@@ -54,7 +54,7 @@ func closablePart(refilled, compared compare.Period, gaps []api.Gap) (closable c
 // describePartlyRead says why the gaps of a group stay open although its periods were refilled.
 func describePartlyRead(plan *verify.Plan, sources []string) string {
 	return fmt.Sprintf("The gaps of group %s stay open: it has the sources %s, and this run has read only %s. The others may have "+
-		"other targets, so name each server with --prometheus. If one cannot be read, run `highlander gap acknowledge`.",
+		"other targets, so name each server with --prometheus. If one cannot be read, run `highlander gap acknowledge ID`.",
 		text.Name(plan.Group), text.Names(sources), text.Count(plan.Servers, "server"))
 }
 
