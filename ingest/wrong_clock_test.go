@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/prometheus/prompb"
+
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -163,5 +165,21 @@ func TestFillsOfAWrongTimeKeepNoCorrectedSampleOut(t *testing.T) {
 		before := len(c.loggedSamples()["up/t"])
 		c.expect(204, bodyV1(c, scrapeOf(c.now(), "t", "work_total", "up")...), by("g", "a"))
 		expect.Equal(c, "samples of up", len(c.loggedSamples()["up/t"]), before+1)
+	})
+}
+
+// An application with a fast clock pushes to a small server, so that each request has a sample from the future.
+func TestPushedSamplesFromTheFutureCauseNoGap(t *testing.T) {
+	runFills(t, "", 1, func(c *cluster) {
+		for round := range 90 {
+			list := []prompb.TimeSeries{series(c.now(), "__name__", "up", "instance", "t", "job", "j")}
+			if round >= 20 && round < 70 {
+				list = append(list, series(c.now().Add(30*time.Second), "__name__", "pushed"))
+			}
+			c.expect(204, bodyV1(c, list...), by("g", "a"))
+			pass(10 * time.Second)
+		}
+		gaps, _ := c.Gaps()
+		expect.Equal(c, "gaps", len(gaps), 0)
 	})
 }

@@ -17,6 +17,6 @@ type Watcher interface {
 // backfills and fills. It does not see batches with any other flag: copies of postponed samples, which are not
 // accepted, and batches with samples that are ahead of their source's clock.
 func (l *Log) isWatched(o Origin) bool {
-	const progress = fsm.FlagWithoutSource | fsm.FlagBackfill | fsm.FlagFill
+	const progress = fsm.FlagWithoutSource | fsm.FlagBackfill | fsm.FlagFill | fsm.FlagAhead
 	return l.Watcher != nil && o.Flags&^progress == 0
 }
