@@ -87,7 +87,7 @@ func (ss *sourceList) swapAddresses(former sourceID) {
 	ss.reviewAddresses()
 }
 
-// reviewAddresses recomputes hasAddresses.
+// reviewAddresses recomputes hasAddresses: whether any standby is really the current source under another IP address.
 func (ss *sourceList) reviewAddresses() {
 	ss.hasAddresses = false
 	for i := range ss.sources {
@@ -95,9 +95,10 @@ func (ss *sourceList) reviewAddresses() {
 	}
 }
 
-// admitBesideAddresses is admitSample for a current source that also sends from other addresses. All samples come from
-// one server, so none can replace or contradict another, and only their order matters. It writes the held samples
-// before s, and keeps s if it is newer than the log's last sample or is a retry of that sample.
+// admitBesideAddresses reports whether a sample stays in the request of a current source that also sends from other IP
+// addresses. All samples come from one server, so none can replace or contradict another, and only their order matters.
+// It writes the held samples before s, and keeps s if it is newer than the log's last sample or is a retry of that
+// sample.
 func (a *admission) admitBesideAddresses(r *row, s *inspected) bool {
 	a.applyHeld(r, s.Time, &s.Reading, a)
 	if s.Time <= r.last {

@@ -185,7 +185,8 @@ func (t *Table) advanceClock(b Body) {
 }
 
 // recordUntracked records that the log has a series without a row, so that no older sample is filled once the series
-// gets a row.
+// gets a row. This happens if the table had no memory for the row. unknownUpTo is one such bound for all series whose
+// last sample the table does not know.
 func (t *Table) recordUntracked(b Body, i int) {
 	if s := &b.Series[i]; isTracked(s) {
 		t.unknownUpTo = max(t.unknownUpTo, min(s.Counts.MaxTime, b.Believed))

@@ -7,8 +7,9 @@ import (
 
 // This file applies the verdicts on scrapes to the held samples of one series.
 
-// applyHeld writes or drops the held samples of a series before upTo. next is the current source's next sample, and a
-// is its admission. Both may be nil.
+// applyHeld judges each held sample of a series before upTo, oldest first, and either appends it to the fills or drops
+// it. None of them can wait any longer. next is the current source's next sample, and a is the call of Admit that
+// handles it. Both may be nil.
 func (t *Table) applyHeld(r *row, upTo int64, next *wire.Reading, a *admission) {
 	on := occasion{upTo: upTo, next: next, admission: a}
 	for r.held != 0 && t.held.oldest(r).time < upTo {
@@ -120,7 +121,8 @@ func (t *Table) isPostponedNeeded(r *row, sc *scrape) bool {
 	return sc == nil || sc.verdict != skipped || sc.state == good
 }
 
-// lacks reports whether a scrape is taken, but the series has no sample from it, either in the log or held.
+// lacks reports whether a scrape is taken, but the series has no sample from it, either in the log or held. The sample
+// is then still in a late shard, or was lost, or the scrape did not contain the series.
 func (t *Table) lacks(r *row, sc *scrape) bool {
 	isOfScrape := func(h *held) bool { return h.time == sc.time && t.held.sourceOf(h) == sc.source }
 	return sc.verdict == taken && sc.time > r.last && !t.held.contains(r, sc.time, isOfScrape)

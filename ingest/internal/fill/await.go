@@ -68,12 +68,15 @@ func (t *Table) JudgeWait(p Patience) (Wait, Awaited) {
 	return NoWait, nil
 }
 
-// StillAwaited removes the scrapes that no longer have to wait from a list of this table.
+// StillAwaited returns the scrapes in list before which a standby's scrape is still expected. The request can stop
+// waiting once the result is empty. list must come from this table, and is modified in place.
 func (t *Table) StillAwaited(list Awaited) Awaited {
 	return slices.DeleteFunc(list, func(id ownScrape) bool { return !t.expectsScrapeBefore(id) })
 }
 
-// awaitsCatchUp reports whether ForCatchUp applies to a request with these scrapes.
+// awaitsCatchUp reports whether a request with these scrapes should wait for the standbys to catch up. It should if
+// more than half of its targets resume after a hole, and a standby may still send the scrapes for one of these holes.
+// Once the request is in the log, those scrapes could no longer be filled.
 func (t *Table) awaitsCatchUp(scrapes []ownScrape) bool {
 	var resumed, all int
 	isExpected := false
@@ -95,7 +98,9 @@ func (t *Table) awaitsCatchUp(scrapes []ownScrape) bool {
 	return isExpected && 2*resumed > all
 }
 
-// expectsScrapeBefore reports whether ForScrape applies to a scrape of the current source.
+// expectsScrapeBefore reports whether a scrape of the current source ends a hole for which a standby is about to send a
+// scrape. The request should then wait briefly, because the fill must be written first. The standby must have scraped
+// the target within about two intervals, and must not be so far ahead that it has evidently skipped the scrape.
 func (t *Table) expectsScrapeBefore(id ownScrape) bool {
 	next, ok := t.findNextScrape(id)
 	if !ok || next.own.verdict != open || !next.endsHole() {
@@ -136,9 +141,12 @@ type nextScrape struct {
 	own, last *scrape
 }
 
+// endsHole reports whether a scrape is missing between the current source's scrape and the last good one before it.
 func (n nextScrape) endsHole() bool { return holes.IsHole(n.own.time-n.last.time, n.target.interval()) }
 
-// findNextScrape returns false if the scrape is not good, is the first of its target, or has no known interval.
+// findNextScrape returns the current source's scrape id together with the last good scrape before it that is in the log
+// or will be, so that the caller can check for a hole between them. ok is false if the scrape is not good, is the first
+// of its target, or has no known interval.
 func (t *Table) findNextScrape(id ownScrape) (next nextScrape, ok bool) {
 	isKept := func(sc *scrape) bool {
 		return isTakenAndGood(sc) || sc.source == t.current && isOpenAndGood(sc)
@@ -150,7 +158,8 @@ func (t *Table) findNextScrape(id ownScrape) (next nextScrape, ok bool) {
 }
 
 // standbyMayYetSend reports whether a standby may still send the scrapes for a hole in a target, and no standby has
-// sent them yet.
+// sent them yet. from and until are the times of the good scrapes around the hole. A standby may still send them if it
+// is not unrelated, has not dropped the target, and was sending when the hole began.
 func (t *Table) standbyMayYetSend(g *target, from, until int64) (isExpected bool) {
 	// The last scrape that can be filled is less than one and a half intervals before the end of the hole. A failed scrape
 	// of the current source needs the standby's next one.
@@ -191,6 +200,9 @@ func (t *Table) awaitsFormer(name string) bool {
 	return slices.ContainsFunc(t.inspected, func(s inspected) bool { return t.expectsSampleOf(former, &t.rows[s.row]) })
 }
 
+// expectsSampleOf reports whether the former source probably still has a sample of this series on its way: its last
+// taken scrape lacks the series, and its shard has sent nothing later. If that scrape was good, it must also be
+// incomplete. The new source's sample should then wait, or the missing sample would be out of order.
 func (t *Table) expectsSampleOf(former sourceID, r *row) bool {
 	g := t.targetOf(r)
 	if !r.has(isScraped) || r.has(isReport) {

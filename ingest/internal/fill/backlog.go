@@ -16,6 +16,7 @@ type upTimes struct {
 	recent fsm.Period // spans the others; zero if there are none
 }
 
+// hasAny reports whether the source has sent any `up`, which shows that it scrapes targets.
 func (u upTimes) hasAny() bool { return u.hasOld || u.recent != fsm.Period{} }
 
 // hasCaughtUp reports whether the source has either sent no backlog, or sent a round of scrapes that is recent enough

@@ -177,6 +177,7 @@ func (c *comparing) isScraping(g *target, p presence) bool {
 	return !p.hasLeft && !holes.IsHole(c.horizon-p.took-p.newest(), max(g.interval(), p.lastDistance))
 }
 
+// unsharedOf returns the lists of a job's targets that only one of the two sources has, and creates them if needed.
 func (c *comparing) unsharedOf(job string) *unsharedOfJob {
 	if c.unshared[job] == nil {
 		c.unshared[job] = new(unsharedOfJob)
@@ -185,7 +186,8 @@ func (c *comparing) unsharedOf(job string) *unsharedOfJob {
 }
 
 // compareUnshared compares the targets of a job that only one source has. A target that the other source has never had
-// may be the server's own; see OwnTarget.
+// may be the server's own; see OwnTarget. If two replicas each have exactly one such target in the job, the two are
+// recorded as a pair in OwnTargets. All other targets are checked for missed scrapes.
 func (c *comparing) compareUnshared(job string, targets *unsharedOfJob) {
 	var own, other *target
 	if c.Kinship == Replica {

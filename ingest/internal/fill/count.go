@@ -11,7 +11,8 @@ import (
 // Each sample of a standby gets one standby.Outcome in the tally of its request. The rules give the reason why a sample
 // is not written. Whether the sample is covered depends on what the log contains, and this file determines that.
 
-// usualIntervalOf is like intervalOf, but returns a presumed interval instead of 0 if the real one is not known.
+// usualIntervalOf returns the interval of a series in milliseconds, and never 0. While the real interval is not known,
+// it presumes one minute, or five minutes if the series may belong to a slow job.
 func (t *Table) usualIntervalOf(r *row) int64 {
 	if !r.has(hasOwnTimes) {
 		return t.targetOf(r).interval()
@@ -22,8 +23,10 @@ func (t *Table) usualIntervalOf(r *row) int64 {
 	return cmp.Or(t.intervalOf(r), holes.PresumedInterval)
 }
 
-// mayBeOfSlowJob reports whether a series has no interval yet, and is of a target that the current source sends without `up`.
-// A fill between two scrapes of a slow job would keep the table from ever learning its interval.
+// mayBeOfSlowJob reports whether a series has no interval yet, and belongs to a target that the current source sends
+// without `up`. Such a target may be scraped only every few minutes, so a long interval is presumed. Otherwise each
+// pause between two scrapes would be filled as a hole, and the log would never have two consecutive samples of the
+// current source, whose distance shows the interval.
 func (t *Table) mayBeOfSlowJob(r *row) bool {
 	g := t.targetOf(r)
 	return r.step == 0 && !r.has(isRule|isAlert) && g.isNamed && !g.hasScrapes() && g.newestOwn != never
@@ -63,9 +66,10 @@ func (t *Table) outcomeOfDropped(r *row, h *held, why reason, next *wire.Reading
 	return standby.UnsafeFill
 }
 
-// outcomeOfPast returns the outcome under which to count a standby's sample for which isCovered is true: Covered if the
-// log has a sample near its time, TooLate if it would have fitted a hole, and TooOld if the table cannot tell. A row
-// shows only the newest sample and whether a hole preceded it, so for an older time the target's scrapes are checked.
+// outcomeOfPast returns the outcome under which to count a standby's sample that is not stored because the log has a
+// newer sample of its series, or one of the same round. The outcome is Covered if the log has a sample near its time,
+// TooLate if it would have fitted a hole, and TooOld if the table cannot tell. A row shows only the newest sample and
+// whether a hole preceded it, so for an older time the target's scrapes are checked.
 func (t *Table) outcomeOfPast(r *row, from sourceID, s wire.Sample) standby.Outcome {
 	interval := t.usualIntervalOf(r)
 	age := r.last - s.Time

@@ -54,8 +54,9 @@ func (a *admission) followsCorrectedClock(r *row, at int64) bool {
 	return r.last-at > stepMax && max(at-a.body.NodeTime, a.body.NodeTime-at) <= skewMax
 }
 
-// admitWithoutScrape is admitSample for a sample that belongs to no known scrape, such as the result of a rule. No
-// verdict applies, so only the order of its series can exclude it.
+// admitWithoutScrape reports whether a sample of the current source stays in its request, if it belongs to no known
+// scrape, such as the result of a rule. It first settles the held samples before it. No verdict applies, so only the
+// order of its series can exclude the sample.
 func (a *admission) admitWithoutScrape(r *row, g *target, s *inspected) (isKept bool) {
 	a.applyHeld(r, s.Time, &s.Reading, a)
 	// The first sample of a series may come before its `up`, and still counts towards the size of that scrape.
@@ -67,9 +68,9 @@ func (a *admission) admitWithoutScrape(r *row, g *target, s *inspected) (isKept 
 	return a.appendIfInOrder(r, g, s.Reading)
 }
 
-// admitOfScrape is admitSample for a sample of the scrape sc. It judges the scrape if it can, may postpone a sample
-// that reports a failure, and writes the fills that precede the sample. If the scrape is skipped, the sample is left
-// out only if another source's sample replaces it.
+// admitOfScrape reports whether a sample of the current source's scrape sc stays in its request. It judges the scrape
+// if it can, may postpone a sample that reports a failure, and writes the fills that precede the sample. If the scrape
+// is skipped, the sample is left out only if another source's sample replaces it.
 func (a *admission) admitOfScrape(r *row, g *target, sc *scrape, s *inspected) (isKept bool) {
 	if sc.verdict == open {
 		a.judgeIfPossible(r, g, sc, s)
@@ -168,7 +169,8 @@ func (t *Table) endsHoleAsReport(r *row, own *scrape, s *inspected) bool {
 
 // judgeBeforeReport judges the scrapes in the hole before own, a scrape of the current source of which only reports
 // have arrived. The report series cannot wait for the shard that shows whether own succeeded. That result matters only
-// for scrapes close to own, which are not judged here.
+// for scrapes close to own, which are not judged here. So own is treated as good for the duration of the call, which
+// makes it the end of the hole.
 func (t *Table) judgeBeforeReport(g *target, own *scrape) {
 	own.state = good
 	t.judgeBefore(g, own.time-t.distanceBefore(g.interval())+1)
@@ -266,8 +268,8 @@ func (t *Table) hasSeriesAheadOfUp(g *target, own *scrape) bool {
 	return g.presenceOf(t.current).newest() == never && slices.ContainsFunc(g.scrapes[:g.search(own.time)], isUnplaced)
 }
 
-// judgeWithoutStandbys is judgeCurrent for a group that gets no fills at the moment. The scrape is taken, even a failed
-// one, unless an earlier fill or a scrape from before a switchover has replaced it.
+// judgeWithoutStandbys gives a scrape of the current source its verdict while the group gets no fills. The scrape is
+// taken, even a failed one, unless an earlier fill or a scrape from before a switchover has replaced it.
 func (t *Table) judgeWithoutStandbys(g *target, sc *scrape) {
 	if t.isSuperseded(g, sc) {
 		sc.verdict = skipped

@@ -48,22 +48,34 @@
 //   - log: the Raft log of accepted samples, which are then sent to the storage. A batch is an entry with samples.
 //   - standby buffer: keeps the recent requests of standbys, in case their samples are needed.
 //   - shard: one of a sender's parallel remote_write queues. Each sends its own series, in order.
+//   - row: the table's record of one series. A position is an index in one of the table's lists, such as its rows.
+//   - body: a decoded request or batch. A reading is one of its samples. A sample's kind is wire.Scraped (an ordinary
+//     value), wire.TargetDown (`up` = 0) or wire.StaleMarker.
 //   - hole: a scrape is missing between two samples. A fill is a standby's sample that is written into a hole.
+//   - admit: to decide which samples of a current source's request go into the log. The inspected request is the one
+//     that was last passed to Inspect, and is about to be admitted.
 //   - late batch: stores samples that are older than the log's newest sample of their series, so cannot be fills.
 //   - round: one scrape interval, in which each source scrapes a target once. Fill.Round has another meaning.
 //   - replica: a source that scrapes the same targets as another. An unrelated source shares none.
+//   - unnamed source: one that is identified only by its IP address. One server may then appear as several sources.
 //   - address: of a source, the IP address that identifies it if it has no name; of a series, its job and instance.
 //   - renamed target: one that the current source scrapes under other labels. An extra target is one it does not have.
 //   - sketch: a small sample of a target's metric names, used to recognize the target under other labels.
+//   - place: to assign a series to a target. Siblings are targets with the same job and instance.
+//   - scraped series: one whose timestamps are those of its target's scrapes. A rule is a recording rule's result.
 //   - presence: when one source has scraped one target, according to `up`.
+//   - step: the interval of a target or series, as measured from the distances between its samples.
+//   - moment: a timestamp together with a source. Few targets are scraped at the same moment.
 //   - real scrape: one that a scraped series has confirmed. Until then, its time may be an exporter's own timestamp.
 //   - open scrape: one without a verdict. The size of a scrape is its scrape_samples_post_metric_relabeling.
+//   - ring: the held samples of one series, as a circular linked list in order of time. Its row points to the newest.
 //   - live series: one that the log has, and that no stale marker (or just "marker") has ended.
 //   - last and seen: in a row, the times of the newest sample in the log, and of the newest sample of a standby.
 //   - covered: the log has a sample of the series so close to a standby's sample that the standby's is not needed.
 //   - withheld: not covered, but not stored either, because storing it could produce wrong data.
 //   - tally: counts the outcomes of a buffered request's samples, such as stored, covered or withheld.
 //   - clock (of the table): the newest sample time of the current source. Times are Unix milliseconds.
+//   - never and forever: sentinel times before and after all samples. They also stand for "none" and "not known".
 //   - horizon: the sample time up to which the current source is assumed to have sent everything. A held sample is due
 //     once the horizon has passed the scrape that the current source should have for it.
 //   - guard (clock skew guard): how far the clocks of two sources may differ.
@@ -73,6 +85,10 @@
 //     know what the log has for their time.
 //   - run (of a metric): a period in which the metric is sent without a long pause.
 //   - period (of Expire): the time between two runs of Expire, usually a minute. The idle counters count these.
+//   - mapped: allocated outside the Go heap, by package offheap, and freed explicitly. Rows, their index and held
+//     samples may be mapped.
+//   - charge: to count bytes against the memory limit that all tables of a node share. A table is full, or has no room,
+//     if that fails.
 //
 // # Invariants
 //

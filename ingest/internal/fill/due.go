@@ -60,6 +60,7 @@ func (h Horizon) dueUpTo(interval int64) int64 {
 	return h.Usual - min(interval, interval/2+holes.PresumedInterval/2)
 }
 
+// isTakenFill reports whether a scrape is a standby's that is stored to fill a hole.
 func isTakenFill(sc *scrape) bool { return isTaken(sc) && sc.has(isFill) }
 
 // mayHaveDueSamplesOf reports whether the current source may be overdue for any held sample of a target. If it returns

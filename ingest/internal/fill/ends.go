@@ -51,7 +51,8 @@ func (t *Table) endsByVerdict(r *row, h *held, sc *scrape, next *wire.Reading) b
 
 // judgeSkippedEndOfStandby judges a standby's marker whose scrape is not stored. If a series ends while the current
 // source restarts, the current source never writes a marker for it, and queries would show the series for five more
-// minutes.
+// minutes. So the standby's marker counts as true unless the series continues. It is false if the standby has merely
+// failed to reach the target, or if it is from a failed scrape and a better marker is held.
 func (t *Table) judgeSkippedEndOfStandby(r *row, h *held, sc *scrape) end {
 	switch {
 	case !t.hasEnded(t.targetOf(r), sc, h):
@@ -91,7 +92,9 @@ func (t *Table) isGone(r *row) bool {
 }
 
 // hasEnded reports whether a standby's stale marker means that the series has ended, and not merely that the standby
-// could not reach the target.
+// could not reach the target. It does if the marker's scrape sc succeeded. After a failed scrape, it does if the newest
+// scrape in the log has failed too, or is a later one of the current source, which has then continued without the
+// series.
 func (t *Table) hasEnded(g *target, sc *scrape, h *held) bool {
 	if sc.state == good {
 		return true

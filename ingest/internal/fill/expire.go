@@ -37,6 +37,7 @@ const (
 // that a pass over the rows could find.
 var vacantRow = row{last: never, seen: never, idle: idleMax + 2}
 
+// isVacant reports whether a row is only a placeholder that Expire has left where it moved or removed a series.
 func (r *row) isVacant() bool { return r.idle == vacantRow.idle }
 
 // isExpired reports whether a series has had no sample for so many runs of Expire that its row may be removed. A series
@@ -55,7 +56,10 @@ func (r *row) isExpired() bool {
 // moving the other rows. If isDone is false, the caller must call it again. The table may be used in between.
 func (t *Table) Expire() (isDone bool) { return t.ExpireAfter(ExpireInterval) }
 
-// ExpireAfter is Expire for a caller that lets more time pass between two runs. It keeps every series that was sent in that time.
+// ExpireAfter does the next step of forgetting the series that no source has sent for a while. passed is the time since
+// the previous run, and the series that were sent in that time are kept. A run ages all rows, removes the expired ones
+// if there are enough, and completes the index. Each call handles a limited number of rows, so the caller must call
+// again until isDone is true.
 func (t *Table) ExpireAfter(passed time.Duration) (isDone bool) {
 	e := &t.expiry
 	if e.phase == notBegun {
@@ -186,8 +190,10 @@ func (t *Table) endCompaction() {
 	t.expiry.phase = reindexing
 }
 
-// compactHeld frees the memory that held samples needed temporarily, as after an outage. A ring cannot be moved in
-// parts, so this is a single pass over the rows. It reads only their links to the held samples.
+// compactHeld frees the memory that held samples needed temporarily, as after an outage. It copies the samples that are
+// still held into a new list that is just large enough, points each row to its copies, frees the old list, and deducts
+// the difference from the memory in use. The samples of a series are linked by their positions in the list, so all are
+// moved in one pass over the rows, and not in steps like the rest of Expire.
 func (t *Table) compactHeld() {
 	samples := offheap.Make[held](t.mapped, 1, t.held.count+1)
 	for i := 0; i < len(t.rows) && len(samples) <= t.held.count; i++ {
@@ -204,7 +210,8 @@ func (t *Table) compactHeld() {
 	t.held.free = 0
 }
 
-// appendRing appends the held samples of one series to dst, as a ring whose newest sample is the last one.
+// appendRing appends the held samples of one series to dst, as a ring whose newest sample is the last one. newest is
+// the position of the series' newest sample in h.samples. The copies are linked by their positions in dst.
 func (h *heldSamples) appendRing(dst []held, newest uint32) []held {
 	first := uint32(len(dst))
 	for at, isLast := newest, false; !isLast; isLast = at == newest {

@@ -6,7 +6,8 @@ import "github.com/highlander-io/highlander/ingest/holes"
 
 // needsFailureOfStandby reports whether the log needs a standby's failed scrape. If a target goes down while the
 // current source restarts, only the standby can report that. But a standby that has never reached the target is no
-// evidence of an outage.
+// evidence of an outage. The failure is also not needed if, within one interval of it, another source has a good or
+// taken scrape, or the current source has any scrape.
 func (t *Table) needsFailureOfStandby(g *target, sc *scrape) bool {
 	if g.followsOwnGoodScrape(sc) {
 		return t.mustEndItsFills(g, sc)
@@ -72,9 +73,9 @@ func (t *Table) crossCheck(g *target, own *scrape) crossCheckResult {
 	return result
 }
 
-// crossCheckWith is crossCheck for one standby. To contradict the failure, the standby needs a good scrape both before
-// and after it. An outage of one interval hits each server once, at different moments, so the standby's nearest scrape
-// alone would often hide the outage.
+// crossCheckWith returns whether one standby's scrapes contradict the current source's failed scrape own, or may still
+// do so. To contradict the failure, the standby needs a good scrape both before and after it. An outage of one interval
+// hits each server once, at different moments, so the standby's nearest scrape alone would often hide the outage.
 func (t *Table) crossCheckWith(standby sourceID, g *target, own *scrape) crossCheckResult {
 	before := g.before(own.time+1, isOf(standby))
 	if before == nil || before.state == failed {

@@ -19,12 +19,13 @@ const (
 	fallUnexplained      // there was no reset, or the fall is small and the reset has explained one already
 )
 
-// isLower is false for NaN on either side.
+// isLower reports whether the first value is less than the second. It is false if either is NaN, such as a stale marker
+// or a value that is not known, so these never count as a fall.
 func isLower(value, than float64) bool { return value < than }
 
-// judgeFall judges the step from one sample to the next. usedReset is the time of the newest reset that has explained a
-// fall of this series. Clock skew makes the time of a reset uncertain, so resets close to usedReset count as the same
-// one.
+// judgeFall returns whether a counter falls from one sample to the next, and how well a reset of the target explains
+// the fall. One reset explains only one fall of each series: usedReset is the time of the newest reset that has already
+// explained one. Clock skew makes the time of a reset uncertain, so resets close to usedReset count as the same one.
 func (g *target) judgeFall(from, to wire.Reading, usedReset int64) fall {
 	if !isLower(to.Value, from.Value) {
 		return noFall

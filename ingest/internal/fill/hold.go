@@ -250,7 +250,8 @@ func (h *heldSamples) addRequest(rq request) uint32 {
 	return uint32(len(h.requests) - 1)
 }
 
-// releaseRequest gives up one hold on a request. After the last one, its position can be used again.
+// releaseRequest gives up one reference to the request at a position. Each held sample counts as one, in holds. After
+// the last one, the position can be used again.
 func (h *heldSamples) releaseRequest(at uint32) {
 	rq := &h.requests[at]
 	rq.holds--
@@ -299,10 +300,12 @@ func (t *Table) insertHeld(r *row, s held) bool {
 	return true
 }
 
+// isSame reports whether two held samples of a series are copies of one sample, as after a retried request.
 func (h *heldSamples) isSame(a, b *held) bool {
 	return a.time == b.time && h.sourceOf(a) == h.sourceOf(b)
 }
 
+// sourceOf returns the source that sent a held sample.
 func (h *heldSamples) sourceOf(s *held) sourceID { return h.requests[s.request].source }
 
 // newHeld returns the position of an unused sample, or 0 if there is no memory.
@@ -366,9 +369,10 @@ func (h *heldSamples) contains(r *row, upTo int64, fits func(*held) bool) bool {
 // ForgetHeld forgets the held samples of buffered requests. Postponed samples are in no buffer, and stay.
 func (t *Table) ForgetHeld() { t.forgetHeld(t.current) }
 
-// forgetHeld implements ForgetHeld. It keeps the sample counts of the scrapes of the source logged, whose requests are
-// in the log and will not be passed again. It empties each series' ring and puts only the postponed samples back. An
-// extra hold keeps their requests alive in the meantime.
+// forgetHeld drops the held samples of all buffered requests and resets the scrapes' sample counts, so that the
+// requests can be passed to Hold again. It keeps the counts of the source logged, whose requests are in the log and
+// will not be passed again. Postponed samples stay: it empties each series' ring and puts only them back. Their
+// requests get an extra reference (holds) in the meantime, so that they are not released.
 func (t *Table) forgetHeld(logged sourceID) {
 	t.needsRereading = false
 	for i := 0; t.hasSeen && i < len(t.rows); i++ {

@@ -34,6 +34,7 @@ func firstProbe(slots []uint32, hash uint64) int {
 	return int(at)
 }
 
+// nextProbe returns the slot of the index that a search tries after slot p. It wraps around at the end.
 func nextProbe(slots []uint32, p int) int {
 	if p+1 == len(slots) {
 		return 0
@@ -41,15 +42,18 @@ func nextProbe(slots []uint32, p int) int {
 	return p + 1
 }
 
-// positionMask covers the lower bits of a slot, which have a position in rows plus one. There are fewer rows than slots.
+// positionMask returns the mask for the lower bits of an index slot, which hold a row's position plus one; 0 marks an
+// empty slot. There are fewer rows than slots, so the bits that can hold len(slots) are enough.
 func positionMask(slots []uint32) uint32 { return 1<<bits.Len(uint(len(slots))) - 1 }
 
-// slotValue fills the spare upper bits of a slot from the hash. A search can then pass the slots of other series without
+// slotValue returns the content of the index slot for the row at position at: the position plus one in the lower bits,
+// and bits of the series' hash in the spare upper bits. A search can then pass the slots of other series without
 // reading their rows, each of which would be a cache miss.
 func slotValue(slots []uint32, hash uint64, at int) uint32 {
 	return uint32(hash)&^positionMask(slots) | uint32(at+1)
 }
 
+// positionIn returns the position of the row to which index slot p points, or -1 if the slot is empty.
 func positionIn(slots []uint32, p int) int { return int(slots[p]&positionMask(slots)) - 1 }
 
 // lookUp returns the position of a series' row, or -1.

@@ -105,7 +105,9 @@ func (t *Table) judgeCurrent(g *target, sc *scrape) {
 	}
 }
 
-// distanceBefore is the least distance from a fill to the next sample of the current source.
+// distanceBefore returns the least distance from a fill to the next sample of the current source, in milliseconds. It
+// is 0.4 intervals, and always more than the clock skew guard, so that the two were read in the order of their
+// timestamps.
 func (t *Table) distanceBefore(interval int64) int64 {
 	return max(holes.DistanceToNext(interval), t.Guard.Milliseconds()+1)
 }
@@ -216,7 +218,9 @@ func (t *Table) mayBeEnding(g *target, sc *scrape) bool {
 	return g.presenceOf(sc.source).good <= sc.time
 }
 
-// awaitsNextScrape reports whether only the standby's next scrape can tell if its target has ended.
+// awaitsNextScrape reports whether sc is a standby's newest scrape of a target, is good, and may be the last one of a
+// target that is gone. Its verdict should then wait, because only the standby's next scrape can show whether the target
+// still exists.
 func (t *Table) awaitsNextScrape(g *target, sc *scrape) bool {
 	return sc.state == good && g.presenceOf(sc.source).newest() <= sc.time && t.mayBeEnding(g, sc)
 }

@@ -80,9 +80,10 @@ func (t *Table) findMetric(name string) uint16 {
 	return at
 }
 
-// traitsOfNew returns the traits of a new series of a metric. A colon in the name suggests a recording rule, unless
-// most series of the metric have turned out to be scraped. Each series that starts as a rule adds one vote to ruleLead,
-// which recordScraped may reverse.
+// traitsOfNew returns the traits of a new series of a metric, such as counter, bucket or rule. A colon in the name
+// suggests a recording rule, unless most series of the metric have turned out to be scraped. ruleLead tracks that
+// majority: each series that starts as a rule adds one vote, which recordScraped may reverse. The traits that such a
+// series would then get are saved in ifScraped.
 func (m *metric) traitsOfNew(described holes.Metric) holes.Traits {
 	traits := described.Traits()
 	if !traits.Has(holes.Rule) || !wire.IsRule(m.name) {
@@ -223,6 +224,7 @@ func (t *Table) addToSketch(r *row) {
 	t.targetOf(r).names.add(t.metrics.list[r.metric].hash)
 }
 
+// hashOfName returns the hash under which a metric name enters a sketch. It truncates a long name as findMetric does.
 func hashOfName(name string) uint32 {
 	return uint32(xxh3.HashString(name[:min(len(name), nameBytesMax)]))
 }

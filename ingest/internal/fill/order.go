@@ -109,8 +109,9 @@ func (r *row) recordLogged(g *target, from sourceID, s wire.Reading) {
 	r.set(isEnded, s.Kind == wire.StaleMarker)
 }
 
-// recordLoggedFall records that a counter falls in the log. A reset explains only one fall of each series, so the target
-// remembers when the log first showed it.
+// recordLoggedFall records that a counter falls in the log. A reset explains only one fall of each series, so the
+// target remembers when the log first showed it. That time is g.resetLogged. A fall between two samples of the same
+// source also counts as a reset of the target, and as a hint that the series may be a gauge.
 func (r *row) recordLoggedFall(g *target, from sourceID, s wire.Reading) {
 	if r.hasValueOf(from) {
 		r.recordFall(r.value, s.Value)

@@ -85,6 +85,8 @@ func either(isNeeded bool, toWrite, toDrop reason) outcome {
 	return drop(toDrop)
 }
 
+// isDecided reports whether a rule has decided to write or drop the sample, or to let it wait. If not, the next rule
+// applies.
 func (o outcome) isDecided() bool { return o.action != isUndecided }
 
 // settle applies an outcome to the oldest held sample of a series, and reports whether the sample was removed from the

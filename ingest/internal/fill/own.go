@@ -62,8 +62,9 @@ func (t *Table) Postpone(b Body, of *Own) error {
 	return a.copyOwn()
 }
 
-// ownRequest records that a series must be copied out of the admitted request. It returns the position of the copy in
-// heldSamples.requests.
+// ownRequest records that a series must be copied out of the admitted request, because one of its samples is postponed
+// or moved to the fills. All such series share one copy, a.own, which the first call creates and copyOwn completes. It
+// returns the position of the copy in heldSamples.requests.
 func (a *admission) ownRequest(series int32) uint32 {
 	if a.own == nil {
 		a.own = &Own{Protocol: a.body.Protocol, Source: a.source(a.current).name}
@@ -105,14 +106,16 @@ func (t *Table) keepOwn(own *Own) {
 	t.chargeOwn(int64(len(own.Body)))
 }
 
-// chargeOwn is like charge, but ignores the limit because the memory is already allocated.
+// chargeOwn adds bytes to the memory that the copied requests of the current source take, and to the totals of the
+// table and the node. Negative bytes give memory back. It ignores the limit, because the memory is already allocated.
 func (t *Table) chargeOwn(bytes int64) {
 	t.memory.used.Add(bytes)
 	t.charged = t.charged + bytes
 	t.own.bytes = t.own.bytes + bytes
 }
 
-// postpone holds a sample of the admitted request. It returns false if there is no memory.
+// postpone holds a stale marker or `up` = 0 of the request that is being admitted, until it is known whether the target
+// was really down. It returns false if there is no memory, and the sample must then stay in its request.
 func (a *admission) postpone(r *row, sc *scrape, s *inspected) bool {
 	if a.memory.used.Load() >= a.memory.max.Load() {
 		return false
@@ -120,8 +123,9 @@ func (a *admission) postpone(r *row, sc *scrape, s *inspected) bool {
 	return a.holdOwn(r, sc, s)
 }
 
-// holdOwn is like postpone, but skips its check of the memory limit, because the sample may already be acknowledged. sc
-// is nil if the table does not know the scrape.
+// holdOwn postpones a sample of the current source: it holds the sample, flags its scrape, and lists its series for
+// settlePostponed. It reports whether the sample could be held. Unlike postpone, it does not check the memory limit
+// first, because the sample may already be acknowledged. sc is nil if the table does not know the scrape.
 func (a *admission) holdOwn(r *row, sc *scrape, s *inspected) bool {
 	a.hasPostponed = true
 	if sc != nil {

@@ -105,7 +105,7 @@ func (u *undecidedScrapes) contains(id ownScrape) bool {
 	return result
 }
 
-// isUndecided reports whether judgeCurrent would leave a scrape without a verdict. That is so while it is unknown
+// isUndecided reports whether a scrape of the current source cannot get a verdict yet. That is so while it is unknown
 // whether the scrape succeeded, and while a standby's next scrape may still contradict its failure.
 func (t *Table) isUndecided(id ownScrape) bool {
 	g := &t.targets.list[id.target]

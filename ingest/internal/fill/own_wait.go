@@ -27,7 +27,8 @@ func (t *Table) ageOwn() {
 	}
 }
 
-// hasOldOwn reports whether any postponed sample may have reached its limit.
+// hasOldOwn reports whether the oldest request with postponed samples has waited for ownIdleMax runs of Expire. That is
+// the shortest limit of any target, so until then no postponed sample has waited too long.
 func (t *Table) hasOldOwn() bool {
 	return len(t.own.requests) > 0 && t.own.requests[0].idle >= ownIdleMax // the first is the oldest
 }

@@ -29,7 +29,7 @@ func (t *Table) readLabels(b Body, i int) address {
 	return at
 }
 
-// readAddress is the first half of readLabels. It leaves the labels in t.labels.
+// readAddress returns the job, instance and metric of series i, and leaves its labels in t.labels for hashLabels.
 func (t *Table) readAddress(b Body, i int) (at address) {
 	t.labels = b.Labels(i, t.labels[:0])
 	at.metric, at.Address = holes.Describe(&b.Series[i], t.labels)
@@ -37,8 +37,8 @@ func (t *Table) readAddress(b Body, i int) (at address) {
 	return at
 }
 
-// hashLabels is the second half of readLabels. It leaves the sorted hashes of t.labels in t.labelHashes, without the
-// metric name, empty labels and replica labels.
+// hashLabels leaves the sorted hashes of the labels that readAddress has read in t.labelHashes, by which a series is
+// matched to a target. It leaves out the metric name, empty labels and replica labels.
 func (t *Table) hashLabels(b Body) {
 	t.labelHashes = t.labelHashes[:0]
 	for _, l := range t.labels {
@@ -163,8 +163,11 @@ type moment struct {
 	source sourceID
 }
 
+// loggedMoment returns the time and source of the series' newest sample in the log.
 func (r *row) loggedMoment() moment { return moment{r.last, r.lastBy} }
-func (r *row) seenMoment() moment   { return moment{r.seen, r.seenBy} }
+
+// seenMoment returns the time and source of the series' newest sample from a standby.
+func (r *row) seenMoment() moment { return moment{r.seen, r.seenBy} }
 
 // scrapedAt has the positions, plus one, of the targets that were scraped at a moment. Among thousands of targets it
 // is common for two to share a millisecond, and rare for three.
@@ -183,7 +186,8 @@ func (ts *targets) recordMoment(position uint32, at moment) {
 	}
 }
 
-// indexMoments builds byMoment from the scrapes that the targets still have.
+// indexMoments rebuilds byMoment, which finds a target by the time and source of its `up`, from the scrapes that the
+// targets still have. This removes the entries of forgotten scrapes and targets.
 func (ts *targets) indexMoments() {
 	ts.byMoment = nil
 	for position := range ts.list {
@@ -195,6 +199,7 @@ func (ts *targets) indexMoments() {
 	}
 }
 
+// hasUpAt reports whether a source has sent the target's `up` with exactly this timestamp.
 func (g *target) hasUpAt(at moment) bool {
 	sc := g.find(at.source, at.time)
 	return sc != nil && sc.has(hasUp)

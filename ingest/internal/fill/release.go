@@ -62,7 +62,10 @@ type delay struct {
 }
 
 // delayOf returns how late the current source is with its counterpart of a held sample. The delay is measured from the
-// time at which the sample's request was scraped, because an exporter may set the sample's own timestamp.
+// time at which the sample's request was scraped, because an exporter may set the sample's own timestamp. In the
+// result, due is the sample time up to which the current source should have sent its counterparts, and overdue is how
+// far the request lies before that time, or negative if it is not due yet. mayWait is true while a late shard may still
+// retry.
 func (t *Table) delayOf(r *row, h *held, horizon Horizon) delay {
 	g := t.targetOf(r)
 	g.reviewUnknownInterval(t.clock)
@@ -234,8 +237,10 @@ func (t *Table) shouldHave(sc *scrape, r *row) bool {
 	return r.isLive() || !t.targetOf(r).isWhole(sc)
 }
 
-// judgeWithoutScrape is judgeOverdue for a series with its own times. Such a series is filled while the current source
-// lacks its whole target. Otherwise its sample waits for the current source's next sample.
+// judgeWithoutScrape decides about a held sample that is due, in a series with its own times. Such a series is filled
+// while the current source lacks its whole target. A postponed sample is written too, and so is the stale marker of the
+// source that last wrote the series. Any other sample is dropped, but if the current source writes the series, it first
+// waits for that source's next sample for as long as a shard may retry.
 func (t *Table) judgeWithoutScrape(r *row, h *held, d delay) outcome {
 	from := t.held.sourceOf(h)
 	if o := t.judgeByRelation(r, h, nil); o.isDecided() {

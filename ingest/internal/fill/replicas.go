@@ -100,7 +100,9 @@ func (ss *sourceList) isUnrelated(id sourceID) bool {
 }
 
 // evidenceOf returns what the table has seen of a standby that shares nothing with the current source. Two rounds of
-// the current source are enough, however little the standby has sent.
+// the current source are enough, however little the standby has sent. isComplete is set once the current source has
+// sent two rounds since the standby's first request. A standby that may have been a replica before must also have been
+// checked for renamed targets (isReviewed).
 func (ss *sourceList) evidenceOf(id sourceID) evidence {
 	s := ss.source(id)
 	current := ss.source(ss.current)

@@ -35,7 +35,8 @@ const (
 	failed
 )
 
-// verdict reports whether the samples of a scrape go into the log. A verdict `taken` never changes.
+// verdict is the decision whether the samples of a scrape go into the log. Once a scrape is taken, its verdict never
+// changes.
 type verdict uint8
 
 const (
@@ -141,6 +142,7 @@ func isOpenAndGood(sc *scrape) bool { return sc.verdict == open && sc.state == g
 
 func isGood(sc *scrape) bool { return sc.state == good }
 
+// isOf returns a filter for target.before and target.after that accepts the scrapes of one source.
 func isOf(source sourceID) func(*scrape) bool {
 	return func(sc *scrape) bool { return sc.source == source }
 }
@@ -243,6 +245,7 @@ func (t *Table) recordSample(g *target, sc *scrape, r *row, from sourceID, s wir
 	}
 }
 
+// toInt32 clamps a sample value to the range from 0 to most. NaN becomes 0.
 func toInt32(v, most float64) int32 {
 	if v > 0 { // not NaN
 		return int32(min(v, most))

@@ -75,7 +75,8 @@ func IsUnnamed(source string) bool {
 
 const sourcesMax = int(someSource) - 1
 
-// HasRoomForSources reports whether the table still has IDs for many more sources.
+// HasRoomForSources reports whether less than three quarters of the table's source IDs are used. IDs are never freed,
+// so otherwise the caller should replace the table before they run out.
 func (ss *sourceList) HasRoomForSources() bool { return len(ss.sources) < sourcesMax*3/4 }
 
 // newReplicaSet counts a new replica set, and returns a number that no other set has had.
@@ -89,8 +90,10 @@ func (ss *sourceList) newReplicaSet() int {
 // pauses all the time.
 const resumeEvery = 3 * 60_000
 
-// recordRequest records the newest sample time of a request. A server that starts may send rules before its first `up`.
-// heard is the current source's time when the request came, or before never if there is none yet.
+// recordRequest records the newest sample time of a source's request. If it follows a pause of more than a round plus
+// the usual delay, the source counts as having resumed then, so that no earlier scrape counts as missed. `up` alone
+// would show that too late, because a server that starts may send rules first. heard is the current source's time when
+// the request came, or before never if there is none yet.
 func (t *Table) recordRequest(from sourceID, newest, heard int64) {
 	s := t.source(from)
 	hasPaused := newest-s.newest > cmp.Or(s.round, holes.PresumedInterval)*9/8+t.Delay.Milliseconds()

@@ -118,6 +118,7 @@ func (t *Table) compareTargetOf(s *Successor, id sourceID, b Body, i int) {
 	}
 }
 
+// isScrapedBesides reports whether any source other than the given one has scraped the target.
 func (g *target) isScrapedBesides(source sourceID) bool {
 	return slices.ContainsFunc(g.sources, func(p presence) bool { return p.source != source })
 }
@@ -143,8 +144,10 @@ func (t *Table) JudgeSuccessor(s *Successor) Succession {
 	return OfUnrelated
 }
 
-// completeEvidence adds what the table shows about a Successor that shares nothing. It reports whether the log has a round
-// of the former source to compare with.
+// completeEvidence fills in e for a new current source that shares no series or target with another source.
+// e.looksRenamed means that it may scrape another source's targets under other labels. e.isComplete means that its
+// requests span about a round, so that an overlap would have shown. If it shares a rule, rules count for no round. The
+// result reports whether the log has a round of the former source to compare with.
 func (t *Table) completeEvidence(e *evidence, s *Successor, id, former sourceID) (hasFormerRound bool) {
 	span := s.span
 	var ignored rowFlags
@@ -169,8 +172,8 @@ func (t *Table) completeEvidence(e *evidence, s *Successor, id, former sourceID)
 }
 
 // mayBeRenamed reports whether the new source may scrape another source's target under other labels: both have the same
-// instance and mostly the same metric names. It is findRenamed for a Successor. It is false for senders without names,
-// because any two sites have a localhost:9100.
+// instance and mostly the same metric names. It is false for senders without names, which may be unrelated sites, and
+// any two sites have a localhost:9100.
 func (t *Table) mayBeRenamed(s *Successor, id, former sourceID) bool {
 	if t.source(id).isUnnamed || t.source(former).isUnnamed {
 		return false

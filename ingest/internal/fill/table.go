@@ -196,10 +196,12 @@ func (r *row) isLive() bool { return r.last != never && !r.has(isEnded) }
 // isLiveBy reports whether the series is live, and a source has written it last.
 func (r *row) isLiveBy(source sourceID) bool { return r.lastBy == source && r.isLive() }
 
-// traits returns the lower half of the flags.
+// traits returns what kind of series this is, such as a counter, a bucket or a rule. The lower half of the flags holds
+// that.
 func (r *row) traits() holes.Traits { return holes.Traits(r.flags) }
 
-// flagsOf returns the flags of a new series.
+// flagsOf returns the flags of a new series: its traits, and whether it has its target's scrape times if that is
+// already certain. An `up` always has them, and an alert never does.
 func flagsOf(traits holes.Traits) rowFlags {
 	switch {
 	case traits.Has(holes.Up):
@@ -346,7 +348,8 @@ func (t *Table) findTargets(b Body) {
 }
 
 // addRow adds the row for series i of a body, assigns it to a target, and returns its position, or -1 if there is no
-// memory. Each new row also moves a few rows into an index that is being rebuilt.
+// memory. Each new row also moves a few rows into an index that is being rebuilt. ofTargets counts the series as a vote
+// on whether the group's series look scraped; see LooksScraped.
 func (t *Table) addRow(b Body, i int, hash uint64) int {
 	if len(t.rows) == cap(t.rows) {
 		hasRoom := grow(t, &t.rows, rowBytes)

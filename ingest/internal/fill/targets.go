@@ -76,6 +76,7 @@ type presence struct {
 	took         int64 // duration of the last scrape
 }
 
+// newest returns the time of the source's last sample of the target's `up`, whatever its value, or never.
 func (p presence) newest() int64 { return max(p.good, p.failed) }
 
 // isUp reports whether the source's last scrape was a good one.

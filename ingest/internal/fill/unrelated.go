@@ -19,9 +19,9 @@ func (t *Table) writesAlone(r *row, from sourceID) bool {
 	return isOwn && !r.has(isOfCurrent) && !t.isReplica(from) && t.isAlone(from)
 }
 
-// holdOfUnrelated is holdSample for a series that its source writes alone. It holds a sample that is newer than the
-// log's last one. An older sample, or one that finds no room, is returned as NotJudged, which leaves it to a late
-// batch.
+// holdOfUnrelated handles a standby's sample of a series that no other source sends. It holds a sample that is newer
+// than the log's last one, and o is then meaningless. A repeat of the log's last sample is Covered. An older sample, or
+// one that finds no room, is returned as NotJudged, which leaves it to a late batch.
 func (t *Table) holdOfUnrelated(r *row, h held) (o standby.Outcome, isHeld bool) {
 	switch {
 	case h.time == r.last:
@@ -42,9 +42,10 @@ func (t *Table) RoleOf(source string) (role Role, hasNoReplica bool) {
 	return t.roleOf(id), t.hasNoReplica(id)
 }
 
-// LateBefore returns, for each series of a standby's request, the time before which only a late batch can store its
-// samples. A series that another source writes has no such time. isSettled is false while the table may still write a
-// part of the request. For a series without such a time, before has math.MinInt64.
+// LateBefore returns, for each series in the request of a standby without a replica, the time before which only a late
+// batch can store its samples. The time is math.MinInt64 for a series that gets no late batch, for example because
+// another source writes it. isSettled is false while the table may still write a part of the request as fills; the
+// caller must then ask again later.
 func (t *Table) LateBefore(b Body, source string) (before []int64, isSettled bool) {
 	from := t.sourceID(source)
 	if from == 0 || !t.hasNoReplica(from) { // it may have become current since the caller checked

@@ -152,6 +152,7 @@ func (g *target) resetFrom(from, until int64) (earliest int64) {
 	return earliest
 }
 
+// wasReset reports whether a counter of the target may have been reset between two times.
 func (g *target) wasReset(from, until int64) bool { return g.resetFrom(from, until) != forever }
 
 // recordReadAfter records that a scrape has a higher value than another source had at a later time. So it was read

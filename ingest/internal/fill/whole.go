@@ -29,7 +29,8 @@ func (f *fullest) add(other fullest) {
 	f.samples = max(f.samples, other.samples)
 }
 
-// record includes the samples that have arrived of a scrape in the record of the present period.
+// record includes the samples that have arrived of a scrape in the present period's best values: the most samples, and
+// the smallest shortfall against the reported size. isShort compares other scrapes with these values.
 func (f *fullness) record(sc *scrape) {
 	f.now.add(fullest{sc.samples, max(0, sc.size-sc.samples), sc.has(hasSize) && sc.size > 0})
 }
@@ -101,7 +102,9 @@ func (g *target) countAgain(besides sourceID) {
 	}
 }
 
-// isSurelyWhole is like isWhole, but also requires that no source has recently had a fuller scrape.
+// isSurelyWhole reports whether all samples of a good scrape have arrived, and no source has recently had a fuller
+// scrape of the target. A series that is missing from such a scrape is not merely in a late shard. wasWhole keeps a
+// positive result after the sample counts were reset.
 func (g *target) isSurelyWhole(sc *scrape) bool {
 	return sc.has(wasWhole) || g.isWhole(sc) && !g.isShort(sc)
 }
@@ -112,8 +115,8 @@ func (g *target) isWhole(sc *scrape) bool {
 	return sc.has(wasWhole) || arrival.IsWhole(func() bool { return !g.isAsFullAsOthers(sc) })
 }
 
-// isAsFullAsOthers compares a scrape with the other scrapes of its target. It is used if the scrape's size does not
-// show that it is whole.
+// isAsFullAsOthers reports whether a scrape has as many samples as the other scrapes of its target lead one to expect,
+// and so can count as whole. It is used if the scrape's size does not show that it is whole.
 //
 // If write_relabel_configs drop 40 of a target's 100 series, each whole scrape has 40 samples fewer than its size. A
 // scrape with 55 fewer is still waiting for a shard.
@@ -153,7 +156,10 @@ type neighbours struct {
 }
 
 // neighboursOf summarizes the good scrapes around sc, at most neighboursMax on each side. isAsFullAsOthers uses them to
-// estimate how many samples sc should have.
+// estimate how many samples sc should have. hasAny is true if any source has such a scrape, and the other results cover
+// only sc's source. previous is its last good scrape before sc, and mostSamples the largest count of the earlier ones.
+// liveSeries estimates how many of their series have not ended. oneLacksLess is true if a scrape falls less short of
+// its reported size than sc does, or has a size while sc has none.
 func (g *target) neighboursOf(sc *scrape) (n neighbours) {
 	at := g.search(sc.time)
 	for i := max(0, at-neighboursMax); i < min(len(g.scrapes), at+neighboursMax); i++ {
