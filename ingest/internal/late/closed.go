@@ -21,7 +21,8 @@ func (c *Closer) Closed() []fsm.Period {
 }
 
 // canKeepGapOpen reports whether missing samples of s keep the gap open. Scrapes are stored only whole, so `up`
-// represents all series of its target. In a group without `up`, every scraped series counts.
+// represents all series of its target. In a group without `up`, every scraped series counts. A series without a target,
+// such as a rule's result, never counts, and neither does one that the log lacks after the gap.
 func (c *Closer) canKeepGapOpen(s *series) bool {
 	if s.target == nil || !s.after.exists() {
 		return false
@@ -54,6 +55,8 @@ func (c *Closer) recordOutcome(s *series, r wire.Reading, why objection) {
 }
 
 // recordMissingPeriod records that s has no samples from s.expectedSince to until, if that is long enough to be a gap.
+// s.expectedSince is the time after which the series should have been in every scrape. The period is clipped to the
+// gap, and that part of the gap stays open.
 func (c *Closer) recordMissingPeriod(s *series, until int64) {
 	lack := fsm.Period{From: max(s.expectedSince, c.gap.From), To: min(until, c.gap.To)}
 	interval := max(c.gap.Interval, int64(cmp.Or(s.loggedStep, s.step)))

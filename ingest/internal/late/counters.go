@@ -20,7 +20,10 @@ var noValues = counterValues{first: math.NaN(), last: math.NaN(), firstFall: nev
 
 // surveyCounter adds the standby's next sample of a counter to s.values, from which wouldDecrease later tells resets
 // from falls that a change of server would cause. If the value decreases without a reset, the series is a gauge and is
-// no longer checked. interval is the group's interval.
+// no longer checked. interval is the group's interval. In s.values, first is the standby's first value after the log's
+// sample before the gap, and last is its newest value. firstFall and lastFall are the times of its resets. isBehindLog
+// means that the standby later has a lower value than the log has after the gap, so the two servers' values cannot be
+// mixed.
 func (s *series) surveyCounter(r wire.Reading, interval int64) {
 	v := &s.values
 	if holes.ShowsGauge(v.last, r.Value) {

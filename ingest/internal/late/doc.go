@@ -21,8 +21,12 @@
 //   - gap: a period in which the log has no samples of a group. Its edges are each series' samples before and after it.
 //     Its reach is the gap plus the time by which a single target's edges may lie further out.
 //   - close: to record that a part of a gap is no longer missing. The command `refill` can restore the rest.
+//   - before and after: in a series, its nearest samples in the log on each side of the gap, if they exist.
+//   - Closer: chooses one standby's samples for a gap, in three passes over its requests. Survey learns about the
+//     series, Judge gives each scrape a verdict, and Take selects the samples.
 //   - round: one scrape interval. A step is the measured interval of one series.
 //   - address: the job and instance of a series.
+//   - target: the series that are scraped together, identified by their `up`. A report is a scrape_… series.
 //   - whole scrape: one whose samples have arrived from all shards.
 //   - objection: a reason not to store a sample. The verdict on a scrape is its objection, or that it has none.
 //   - fall: a decrease of a counter, which rate() takes for a reset.

@@ -98,6 +98,7 @@ func (b Body) HasSeriesOfTargets() bool {
 	return false
 }
 
+// hasAlerts reports whether a request has a series of ALERTS or ALERTS_FOR_STATE.
 func hasAlerts(b Body) bool {
 	for i := range b.Series {
 		if wire.IsAlert(b.MetricName(i)) {

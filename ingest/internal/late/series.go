@@ -48,6 +48,7 @@ type series struct {
 	wasReached bool // the standby has a sample of a good scrape
 }
 
+// newSeries returns the state of a series of which no sample is known yet, from either the log or the standby.
 func newSeries(traits holes.Traits, address holes.Address) series {
 	return series{
 		address:    address.Hash(),
@@ -63,6 +64,7 @@ func newSeries(traits holes.Traits, address holes.Address) series {
 
 func (s *series) is(traits holes.Traits) bool { return s.traits.Has(traits) }
 
+// isOfStandby reports whether Survey has seen a sample of the series from the standby.
 func (s *series) isOfStandby() bool { return s.first != never }
 
 // addLogged makes a sample from the log s.before or s.after, if it is the nearest so far on its side of middle.
@@ -105,7 +107,8 @@ func (s *series) newSamples(readings []wire.Reading) iter.Seq[wire.Reading] {
 	}
 }
 
-// rewind prepares the series for the next pass.
+// rewind prepares the series for the next pass over the standby's requests, so that its samples count as new again.
+// expectedSince is the time after which every scrape should contain the series, or forever if none need to.
 func (s *series) rewind(expectedSince int64) {
 	s.last = never
 	s.expectedSince = expectedSince

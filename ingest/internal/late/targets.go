@@ -63,7 +63,8 @@ func (c *Closer) addScrapeTime(scrapedAt map[int64][]*target, at int64, g *targe
 	}
 }
 
-// addUp records a scrape of the standby.
+// addUp records a scrape of the standby from its sample of `up`: its time, by which other series are matched to the
+// target, and whether it failed. The target also takes the interval of its `up`.
 func (c *Closer) addUp(up *series, r wire.Reading) {
 	c.addScrapeTime(c.standbyAt, r.Time, up.target)
 	up.target.step = up.step
