@@ -137,8 +137,9 @@ func (r *round) storeGapSamples(ctx context.Context, g *fsm.GapRecord, waiting [
 	return nil
 }
 
-// giveUp excludes requests from later rounds for this gap. Otherwise, if the missing shard arrived after all, its
-// scrapes would look complete, but only that shard's part of them would be written.
+// giveUp excludes requests from later rounds for this gap, once they have stopped waiting for a missing shard or cannot
+// be judged. Otherwise, if the missing shard arrived after all, its scrapes would look complete, but only that shard's
+// part of them would be written.
 func giveUp(requests []*request, g *fsm.GapRecord) {
 	for _, q := range requests {
 		q.lastGap = g.ID
@@ -169,7 +170,8 @@ func (r *round) judgeGap(ctx context.Context, g *fsm.GapRecord, closer *late.Clo
 
 // writeGap writes the samples that closer selects from the waiting requests. A request is written only once per gap, so
 // a request with an incomplete scrape keeps waiting while awaitsShards is true. isDone reports whether no request is
-// still waiting.
+// still waiting. Requests that were written earlier are passed to closer too, so that it knows which periods are
+// complete. A waiting request keeps the verdicts on its scrapes for the next round, and lacksShardFor names the gap.
 func (r *round) writeGap(
 	ctx context.Context, g *fsm.GapRecord, closer *late.Closer, requests []*request, awaitsShards bool,
 ) (isDone bool, err error) {
@@ -214,8 +216,8 @@ func (r *round) writeGap(
 	return isDone, nil
 }
 
-// closePeriods commits that these periods of a gap are no longer missing. Below feature level 6, applying the late
-// batches has already done that.
+// closePeriods commits that these periods of a gap are no longer missing. Below feature level 6 it does nothing,
+// because there the replicated state closes the gap by itself when it applies the late batches.
 func (r *round) closePeriods(ctx context.Context, g *fsm.GapRecord, periods []fsm.Period) error {
 	if r.deps.State.FeatureLevel() < fsm.Level6 {
 		return nil

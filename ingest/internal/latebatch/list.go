@@ -62,7 +62,8 @@ type request struct {
 	verdicts                          late.Verdicts // kept while it waits for another shard
 }
 
-// keyOf returns the key in Writer.servers, which is the same for all paths of one server.
+// keyOf returns the key of a source in Writer.servers: its group and the name of its server, which is the same for all
+// paths of that server.
 func keyOf(source standby.Source) standby.Source {
 	return standby.Source{Group: source.Group, Name: fsm.ServerOf(source.Name)}
 }
@@ -153,6 +154,8 @@ func (w *Writer) isOfCurrent(source standby.Source) bool {
 }
 
 // listUnread decodes and lists the requests that no table reads, for example while the current source lags far behind.
+// It starts once no table has shown a new request of the server for tableWaitMax, and reads only requests that are at
+// least that old.
 func (w *Writer) listUnread(s *server) {
 	for range listedPerTick {
 		w.mu.Lock()

@@ -143,7 +143,8 @@ func (r *round) readLog(ctx context.Context, wants func(*recent.Entry) bool, use
 }
 
 // readBuffered decodes a buffered request and calls use with it. If the request has left the buffer or cannot be
-// decoded, it returns nil without calling use.
+// decoded, it returns nil without calling use. The exception is decode.ErrOverloaded, which it returns, so that a later
+// round tries again.
 func (r *round) readBuffered(q *request, use func(*decode.Request, late.Body) error) error {
 	return r.deps.Unlogged.Read(r.source, q.item, func(rq *decode.Request) error {
 		return use(rq, late.Body{Request: &rq.Scan.Request, Hashes: rq.Hashes()})

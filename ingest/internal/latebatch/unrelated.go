@@ -8,7 +8,8 @@ import (
 )
 
 // storeUnrelated handles a sender that has no replica: it writes the samples that the table has left for late batches.
-// Together they store everything that the sender sends, so the rules for imports and gaps are skipped.
+// The table's fills and these batches together store everything that the sender sends, so the rules for imports and
+// gaps are skipped: each request is marked as not a suspect, and as examined for all gaps.
 func (r *round) storeUnrelated(ctx context.Context) error {
 	var left []*request
 	for _, q := range r.requests {

@@ -35,8 +35,9 @@ func (w *Writer) storeLate(ctx context.Context, rq *decode.Request, late commit.
 	return samples, nil
 }
 
-// AwaitWrites waits for a running storeUnlogged to finish. If a server became current before the call, its backfill
-// then finds in the log all samples that storeUnlogged has taken from it.
+// AwaitWrites waits until the Writer has finished the search of the log that it is running, if any, and has written the
+// samples that were missing. It takes the lock w.writing and releases it immediately. If a server became current before
+// the call, its backfill then finds in the log all samples that storeUnlogged has taken from it.
 func (w *Writer) AwaitWrites(ctx context.Context) error {
 	select {
 	case w.writing <- struct{}{}:

@@ -16,6 +16,8 @@
 //   - source: one sender in a group. The current source's samples are stored; the other sources are standbys.
 //   - log: the Raft log of accepted samples, which are then sent to the storage. A batch is an entry with samples.
 //   - standby buffer: keeps the recent requests of standbys, in case their samples are needed.
+//   - listed request: a buffered request of which the Writer keeps a summary. A table shows the Writer the requests
+//     that it has decoded. hasLate marks a request with samples that the table has left for late batches.
 //   - shard: one of a sender's parallel remote_write queues. Each sends its own series, in order.
 //   - path: one of several routes by which a server sends the same samples. Each path is a source of its own. One path
 //     represents the server, and the others are spare.
@@ -23,6 +25,7 @@
 //   - replica: a source that scrapes the same targets as another. An unrelated source shares none.
 //   - gap: a period in which the log has no samples of a group. It is provisional until it gets an ID, and then final.
 //     It is closed once its samples have been restored.
+//   - reach (of a gap): the gap plus the time by which a single target's missing samples may lie further out.
 //   - import: old samples that were sent to a standby only, of series that the log does not have. A suspect is a
 //     request that may be an import.
 //   - backlog: old scrapes that a source sends after an outage.
@@ -138,6 +141,7 @@ func (w *Writer) runRounds(ctx context.Context) {
 	}
 }
 
+// locked calls change with w.mu held, which guards the servers and their lists of requests.
 func (w *Writer) locked(change func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
