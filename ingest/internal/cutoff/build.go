@@ -61,7 +61,9 @@ func (b *Builder) latestTrustedTime(batchTime int64) int64 {
 
 // TakeTable copies the series from a table that has seen exactly the log from index from up to the switchover. It
 // copies none if the table has samples from a clock that has since been set back. This saves reading that part of the
-// log again; see Wants.
+// log again; see Wants. Each series gets its newest time, and flags for whether that sample is a stale marker (isEnded)
+// or is from an earlier current source than the former one (isOfOther). A series that may be pushed also gets a
+// fingerprint. tableFrom and tableAfter record the index and the sample time from which the table was complete.
 func (b *Builder) TakeTable(t *fill.Table, from uint64) {
 	b.cutoffs.scraped = t.ScrapedWithColon()
 	series, highest := newSeriesSet(), int64(none)
@@ -89,7 +91,8 @@ func (b *Builder) TakeTable(t *fill.Table, from uint64) {
 	}
 }
 
-// addScrape records a scrape in the log, if the new source may have the same one under other labels.
+// addScrape records the time of a scrape in the log by its job and instance, if the new source may have the same scrape
+// under other labels. That is possible for a likely replica, but not for another path of the same server.
 func (b *Builder) addScrape(address uint64, at int64) {
 	if b.of.IsLikelyReplica && b.of.Path == nil {
 		b.cutoffs.targets.addScrape(address, at)

@@ -50,7 +50,8 @@ func (c *Cutoffs) cutoffOf(n newest) int64 {
 	return c.others
 }
 
-// backfilledUpTo returns the newest time of a series that an earlier leader has backfilled, or none.
+// backfilledUpTo returns the newest time of a series that the log already has from the new source, through an earlier
+// leader's backfill or an import, or none. Buffered samples up to that time must not be written again.
 func (c *Cutoffs) backfilledUpTo(hash uint64) int64 {
 	if n := c.backfilled.get(hash); n.has(isLogged) {
 		return n.time()

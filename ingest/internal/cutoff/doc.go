@@ -27,5 +27,10 @@
 //   - shard: one of a sender's parallel remote_write queues. Each sends its own series, in order.
 //   - address: the job and instance of a series.
 //   - pushed series: one that an application sends to both servers, so that both have identical samples.
+//   - none: a sentinel time before all samples. As a cutoff, it drops nothing.
+//   - backlog: old samples that a source sends after an outage, possibly after its newer ones.
+//   - entry (of a series): the time of its newest sample in the log, the fingerprint and flags, packed into the type
+//     newest. It is zero for an unlogged series.
+//   - fingerprint: a short hash of the value of a series' newest sample in the log, to recognize a copy of that sample.
 //   - gap: the time between the former source's last sample of a series and the new source's first.
 package cutoff

@@ -22,7 +22,8 @@ type gapMeter struct {
 	waiting map[int64]int64 // gaps by the time of the first sample, whose `up` may be in another shard
 }
 
-// noteScrapes notes the times of `up` in a request of the new source.
+// noteScrapes records the times of `up` in a request of the new source. Only a gap that ends at such a time belongs to
+// a scraped series, and counts towards the largest gap.
 func (m *gapMeter) noteScrapes(r *wire.Request) {
 	for i := range r.Series {
 		if r.Series[i].IsUp() {

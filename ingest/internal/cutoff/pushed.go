@@ -90,7 +90,8 @@ func with(set map[uint64]bool, hash uint64) map[uint64]bool {
 	return set
 }
 
-// Confirm records that a request will not be sent again. If FindPushed recorded its result right away, the request's
+// Confirm records that the request for which FindPushed returned p will not be sent again. The series in which it
+// repeated the log's newest sample count as pushed from now on. If FindPushed recorded that right away, the request's
 // own earlier samples would seem to go back in time on a retry.
 func (c *Cutoffs) Confirm(p Pushed) {
 	for hash := range p.copied {

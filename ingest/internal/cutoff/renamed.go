@@ -19,6 +19,7 @@ type renamedTargets struct {
 	renamed map[uint64]bool // the new source has sent an `up` with this address that the log has not continued
 }
 
+// addScrape keeps the time of the newest scrape in the log for the hash of a job and instance.
 func (t *renamedTargets) addScrape(address uint64, at int64) {
 	if t.logged == nil {
 		t.logged = map[uint64]int64{}

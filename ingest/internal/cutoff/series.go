@@ -28,6 +28,8 @@ const (
 // newestAt returns the entry for a logged sample at a time. The time is clamped to the 48 bits that are available.
 func newestAt(ms int64) newest { return newest(min(max(ms, timeMin), -timeMin-1)<<flagBits) | isLogged }
 
+// time returns the time of the series' newest sample in the log, in Unix milliseconds. The lower bits hold the
+// fingerprint and the flags.
 func (n newest) time() int64 { return int64(n) >> flagBits }
 
 func (n newest) has(flag newest) bool { return n&flag != 0 }
@@ -45,6 +47,8 @@ type slot struct {
 	newest int64
 }
 
+// newSeriesSet returns an empty hash table of series. As it grows, its slots may be allocated outside the Go heap, so a
+// cleanup frees them when the set is garbage collected.
 func newSeriesSet() *seriesSet {
 	s := &seriesSet{lists: new(offheap.Lists), slots: make([]slot, 1)}
 	runtime.AddCleanup(s, (*offheap.Lists).FreeAll, s.lists)

@@ -38,8 +38,10 @@ func (c *Cutoffs) cutoffOfUnlogged(r Request) int64 {
 	return c.others
 }
 
-// copiesAfter returns the time after which the new source's samples can only be exact copies of those in the log. Another
-// server may have delivered earlier ones with its own timestamps.
+// copiesAfter returns the cutoff for samples that are delivered although the log may have them already. After a
+// switchover between two paths of one server, that is the time at which the server became current: later samples can
+// only be exact copies of those in the log, which are harmless, but another server may have delivered earlier ones with
+// its own timestamps. After any other switchover, it returns none.
 func (c *Cutoffs) copiesAfter() int64 {
 	if c.path == nil {
 		return none
@@ -47,15 +49,18 @@ func (c *Cutoffs) copiesAfter() int64 {
 	return c.path.TookOverAt
 }
 
-// hasFormerPathPassed reports whether the former path has delivered all samples of a request. A repeat is harmless, since
-// both paths send the same samples, so the answer is no when in doubt.
+// hasFormerPathPassed reports whether the former path has delivered all samples of a request. A repeat is harmless,
+// since both paths send the same samples, so the answer is no when in doubt. The request must have been scraped at
+// least shardSkew before both the default cutoff and the time that the former path's slowest shard had reached.
 func (c *Cutoffs) hasFormerPathPassed(r Request) bool {
 	return c.scrapedBy(r) <= min(c.others, c.path.Delivered)-shardSkew.Milliseconds()
 }
 
-// scrapedBy returns a time by which all samples of a request had been scraped. The timestamps show this only if the
-// request contains `up`, or a series whose timestamps in the log are recent. Otherwise it uses the time at which the
-// request was buffered, or math.MaxInt64 for a live request.
+// scrapedBy returns a time by which all samples of a request had been scraped. An exporter may give its samples
+// timestamps from long before the scrape, so the request's newest timestamp is not always such a time. It is one if the
+// request also has a series that carries the real scrape time: `up`, or a series whose newest sample in the log is
+// after the default cutoff, which shows that its timestamps do not lag. Otherwise the only bound is the time at which
+// the request was buffered. A live request has no bound, and gets math.MaxInt64.
 func (c *Cutoffs) scrapedBy(r Request) int64 {
 	for i := range r.Series {
 		n := c.series.get(r.Hashes[i])
@@ -69,9 +74,11 @@ func (c *Cutoffs) scrapedBy(r Request) int64 {
 	return max(r.BufferedAt, r.Counts.MaxTime)
 }
 
-// isScrapedAfterOthers reports whether all samples of a request were scraped after c.others. The new source must be
-// well past that time, and no series with recent timestamps in the log may have a sample up to that time in the
-// request.
+// isScrapedAfterOthers reports whether all samples of a request were scraped after the default cutoff, c.others,
+// whatever their timestamps. The former source then cannot be assumed to have delivered its unlogged series. The new
+// source must be well past that time. The request must also have no sample up to that time in a series whose timestamps
+// in the log are recent: such a series does not lag, so its old sample shows that the request itself is old. The result
+// is false once the log is no longer kept for this switchover.
 func (c *Cutoffs) isScrapedAfterOthers(r Request) bool {
 	if !c.state.HoldsLog() || !c.progress.hasPassed(c.others) {
 		return false
@@ -111,6 +118,8 @@ func (c *Cutoffs) NoteRequest(r Request) {
 	}
 }
 
+// hasUpAtOrBefore reports whether a request has a sample of `up` at or before a time. `up` always has the real time of
+// its scrape, so the request then contains a scrape that old.
 func hasUpAtOrBefore(r Request, at int64) bool {
 	for i := 0; r.Counts.MinTime <= at && i < len(r.Series); i++ {
 		if s := &r.Series[i]; s.IsUp() && s.Counts.Samples() > 0 && s.Counts.MinTime <= at {
