@@ -12,6 +12,8 @@
 //     request.
 //   - path: one of several routes by which a server sends the same samples. Each path is a source of its own.
 //   - margin: the recent part of the log that is kept even after it has been delivered.
+//   - search: one comparison of some buffered requests with the recent log. Its result is Samples, whose map lacking
+//     has the samples that the log has not shown, each with the first request that contains it.
 //   - table, cutoff: what packages fill and cutoff know about each series, to keep its samples in order.
 package unlogged
 
@@ -50,7 +52,8 @@ type Finder struct {
 }
 
 // Read decodes a buffered request and calls use with it. If the request has left the buffer or cannot be decoded, Read
-// returns nil without calling use.
+// returns nil without calling use. The exception is decode.ErrOverloaded, which it returns, so that the caller can try
+// again.
 func (f *Finder) Read(source standby.Source, it *standby.Item, use func(*decode.Request) error) error {
 	rq, err := decode.Buffered(f.Standbys, source, it, f.Options())
 	if errors.Is(err, decode.ErrOverloaded) {
@@ -81,7 +84,8 @@ type Samples struct {
 	times   fsm.Period
 }
 
-// keyOf returns the map key of a sample. It relies on series already being a well-distributed hash.
+// keyOf returns the key in Samples.lacking for the sample of a series at a timestamp. series is the hash of its labels,
+// which is already well distributed. The timestamp is multiplied by a large odd constant to spread it over all bits.
 func keyOf(series uint64, ms int64) uint64 { return series + uint64(ms)*0x9e3779b97f4a7c15 }
 
 // Find returns the samples of items that are missing from the log. It compares them with the batches from all paths of
