@@ -9,8 +9,9 @@ const PresumedInterval = 60_000
 // without losing a scrape.
 func IsHole(distance, interval int64) bool { return distance > interval+interval/2 }
 
-// IsClearHole is like IsHole, for an interval that is only estimated from a few neighbouring samples, such as a rule's
-// interval. It allows a quarter of an interval for the estimation error.
+// IsClearHole reports whether a sample is missing between two samples that are distance apart, if the interval is only
+// estimated from a few neighbouring samples, such as a rule's interval. The distance must exceed 1.75 intervals: the
+// 1.5 of IsHole, plus a quarter for the estimation error.
 func IsClearHole(distance, interval int64) bool { return distance > interval*7/4 }
 
 // IsSameRound reports whether two samples of different servers are so close in time that they count as the same scrape.
@@ -25,9 +26,10 @@ func Covers(distance, interval int64) bool { return max(distance, -distance) <= 
 // that distance from an edge. The two minimum distances add up to only 0.9 intervals, so that jitter cannot rule out
 // both scrapes.
 
-// DistanceToNext returns the minimum distance from a fill to the next sample. The other 0.5 of the 0.9 intervals is
-// required before the fill, see IsSameRound. The split is uneven because the live path discards a sample of the same
-// round immediately, before the next sample is known.
+// DistanceToNext returns the minimum distance from a fill to the next sample: 0.4 intervals. The minimum distance from
+// the previous sample is 0.5 intervals; see IsSameRound. Together they are less than one interval, so that jitter
+// cannot rule out all of a standby's scrapes in a hole. The split is uneven because package fill discards a sample of
+// the same round immediately, before the next sample is known.
 func DistanceToNext(interval int64) int64 { return interval * 4 / 10 }
 
 // HasRoom reports whether a sample is far enough from its neighbours when both are known. before and after are the

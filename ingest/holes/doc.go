@@ -24,6 +24,8 @@
 //   - refill: the command that restores missing samples from the servers' own databases.
 //   - round: one scrape interval, in which each server scrapes a target once.
 //   - report: a scrape_… series, which the server writes for each scrape.
+//   - traits: what kind of series a name and its labels suggest, such as a counter, a bucket or a rule's result.
+//   - size (of a scrape): the number of its samples, according to scrape_samples_post_metric_relabeling.
 //   - shard: one of a sender's parallel remote_write queues. Each sends its own series, in order.
 //   - whole scrape: one whose samples have arrived from all shards.
 package holes

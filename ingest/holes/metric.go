@@ -68,8 +68,9 @@ func (m Metric) Traits() Traits {
 	return Rule
 }
 
-// TraitsIfScraped is like Traits, for a series that has its target's labels and scrape times. It ignores colons in the
-// name, which only hint at a recording rule: all metrics of vLLM have one.
+// TraitsIfScraped classifies a series that has its target's labels and scrape times, mostly by its metric name. It
+// returns 0 for a plain gauge. Unlike Traits, it ignores colons in the name, which only hint at a recording rule: all
+// metrics of vLLM have one.
 func (m Metric) TraitsIfScraped() Traits {
 	switch {
 	case m.Name == "up":
