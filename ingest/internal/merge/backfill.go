@@ -64,6 +64,8 @@ func (m *Merger) backfill(ctx context.Context, s *switchover, items []*standby.I
 	return errors.Join(err, round.finish(ctx))
 }
 
+// newBackfilled returns the state with which a backfill takes the buffered request it into the log. The body is not
+// read yet. The request keeps the id that it had on arrival, so that the log recognizes a retry by the sender.
 func (m *Merger) newBackfilled(s *switchover, it *standby.Item) *backfilled {
 	rq := &decode.Request{Options: m.deps.Options().Decode, Source: s.source, Protocol: it.Protocol}
 	rq.SetID(it.ID)
@@ -94,6 +96,9 @@ type backfillRound struct {
 // add takes a request through the cutoffs and proposes the remaining samples. If the round has no room for the request,
 // it finishes the round first. A request that the cutoffs cover joins the round only to be counted, unless a series
 // that is pushed to both sources goes back in time in it: the old source may not have had that sample.
+//
+// Once the request is proposed, add frees its body, and keeps only its counts for finish. b.passed has the hashes of
+// the series that it writes, which later requests of the round must not contain.
 func (r *backfillRound) add(ctx context.Context, b *backfilled) error {
 	defer b.Release()
 	if b.isCovered {
@@ -170,8 +175,11 @@ func (r *backfillRound) hasRoomFor(b *backfilled) bool {
 	return true
 }
 
-// finish waits until the requests of the round are in the log, and removes them from the standby buffer. Requests that failed stay in the
-// buffer.
+// finish waits until the requests of the round are in the log, counts their samples, and removes them from the standby
+// buffer. Requests that failed stay in the buffer. The round is then empty, and can be used again.
+//
+// The requests of an unrelated source are also remembered in switchover.taken, so that a retry by the sender is
+// recognized. b.unexamined counts the samples that were dropped without evidence that the log covers them.
 func (r *backfillRound) finish(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()

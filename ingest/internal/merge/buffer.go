@@ -8,6 +8,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
+// bufferedFrom returns a request in the form that the standby buffer stores. It shares the compressed body with rq.
 func bufferedFrom(rq *decode.Request) standby.Request {
 	return standby.Request{ID: rq.ID(), Source: rq.Source, Protocol: rq.Protocol, Body: rq.Body}
 }
@@ -52,8 +53,9 @@ func (m *Merger) IsFarBehind(source standby.Source) bool {
 	return s.isAwaitingRound() || m.deps.Standbys.Bytes(source) > caughtUpBytes
 }
 
-// BufferBehindBackfill is Buffer for a request of the current source, which its backfill then writes. It returns
-// commit.ErrCurrentChanged if the backfill has ended.
+// BufferBehindBackfill stores a live request of a new current source in the standby buffer, behind the requests that
+// its backfill has yet to write. The backfill then writes it too, so the samples stay in order and the sender need not
+// wait. It returns commit.ErrCurrentChanged if the backfill has ended, and the request must be routed again.
 func (m *Merger) BufferBehindBackfill(ctx context.Context, rq *decode.Request) error {
 	s := m.switchovers.backfilling(rq.Source.Group)
 	r := bufferedFrom(rq)

@@ -28,9 +28,10 @@ func (m *Merger) countDropped(s standby.Source, items []*standby.Item) {
 	m.recordWithheldBacklog(s, sum[standby.OldBacklog])
 }
 
-// countBackfilled counts the samples of a request that a backfill has taken out of the buffer. The group's own counters
-// have these samples too, as accepted or deduplicated, so it also reports the overlap. A request of another path of the
-// same server is not a standby's, and gets no outcomes.
+// countBackfilled counts the outcomes of a standby's request that a backfill has taken out of the buffer. The group's
+// own counters already have these samples as accepted or deduplicated, and any earlier fills from the request too. The
+// last argument of AddOutcomes is the number of such samples, so that a total does not include them twice. A request of
+// another path of the same server is not a standby's, and gets no outcomes.
 func (m *Merger) countBackfilled(b *backfilled) {
 	id := b.Source.Group
 	if b.switchover.change.Reason == fsm.ReasonPath || b.item.IsCopy {
@@ -44,7 +45,8 @@ func (m *Merger) countBackfilled(b *backfilled) {
 	m.deps.Counters.AddOutcomes(id, outcomes, samples+filled)
 }
 
-// whyUnexamined returns why a sample of a group's standbys has left the buffer without an outcome.
+// whyUnexamined returns why a sample of a group's standbys has left the buffer without an outcome. Either fills are
+// disabled, or the group is pinned, or the request left before the table had judged the sample.
 func (m *Merger) whyUnexamined(id fsm.GroupID) standby.Outcome {
 	switch {
 	case !m.tables.isEnabled(id):

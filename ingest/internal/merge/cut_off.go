@@ -48,8 +48,8 @@ func (m *Merger) recordCutOff(source standby.Source, samples uint64) {
 	c.groups[id] = CutOff{Source: server, Samples: c.groups[id].Samples + samples, at: m.deps.Now()}
 }
 
-// recordWithheldBacklog is recordCutOff for a standby's samples that were too old for the table to judge
-// (standby.OldBacklog). It ignores them if their source was found to be a replica while they waited in the buffer,
+// recordWithheldBacklog reports a standby's samples as possibly lost (see CutOff), because they were dropped as too old
+// for the table to judge. It ignores them if their source was found to be a replica while they waited in the buffer,
 // because the current source has then scraped the same targets.
 func (m *Merger) recordWithheldBacklog(source standby.Source, samples uint64) {
 	if samples > 0 && !m.tables.isKnownReplica(source.Group, fsm.ServerOf(source.Name)) {
@@ -74,7 +74,8 @@ func (c *cutOffs) forgetOfReplicas(id fsm.GroupID, replicas []string) {
 	}
 }
 
-// RecentlyCutOff returns the samples that were recently cut off, by group.
+// RecentlyCutOff returns, by group, the samples that were dropped without evidence that another source had delivered
+// them. It forgets a group cutOffMemory after its last such sample.
 func (m *Merger) RecentlyCutOff() map[fsm.GroupID]CutOff {
 	c := &m.tables.cutOffs
 	c.mu.Lock()

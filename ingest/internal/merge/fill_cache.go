@@ -44,9 +44,11 @@ type slicedRequest struct {
 	ends     []int32 // where each slice ends in data
 }
 
+// bytes returns the memory that a cached request takes: its compressed slices, and its two lists of 4-byte integers.
 func (r *slicedRequest) bytes() int64 { return int64(cap(r.data) + 4*(cap(r.series)+cap(r.ends))) }
 
-// find returns a request if it is sliced, and otherwise nil.
+// find returns the cached slices of the request that key identifies. It returns nil if the request has not been cut
+// into slices, and so must be decoded whole.
 func (c *fillCache) find(key fill.Holder) *slicedRequest {
 	if r := c.requests[key]; r != nil && r.data != nil {
 		return r
@@ -77,8 +79,9 @@ func (c *fillCache) recordDecode(key fill.Holder, scan *wire.Request, limit int6
 	}
 }
 
-// slice cuts a request into slices, and reports whether it succeeded. It fails if the series of a slice are too large
-// for one log entry.
+// slice encodes the valid series of a request in compressed slices of seriesPerSlice series each, and reports whether
+// it succeeded. r.data then has the slices one after another, r.ends has where each ends, and r.series has the index in
+// the request of each series. It fails if the series of a slice are too large for one log entry.
 func (r *slicedRequest) slice(scan *wire.Request) bool {
 	series := make([]int32, 0, len(scan.Series))
 	for i := range scan.Series {

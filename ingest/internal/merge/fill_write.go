@@ -79,6 +79,7 @@ func (f *tables) writeRound(ctx context.Context, g *groupTable, list []fill.Fill
 	return nil
 }
 
+// isReplacement reports whether a fill takes the place of a sample of the current source, instead of closing a hole.
 func isReplacement(f fill.Fill) bool { return f.IsReplacement }
 
 // groupByRequest groups fills by request, and sorts each group by series. The returned series indices refer to the

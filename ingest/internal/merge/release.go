@@ -59,6 +59,10 @@ func (m *Merger) OpenTables() { m.tables.openForStandbys(m.deps.Standbys.Sources
 
 // TidyBuffer drops the buffered requests that are no longer needed, and counts their samples. The leader calls it just
 // before it commits the counters, which would otherwise be lost if it were deposed in between.
+//
+// For each source, it collects the facts from which releaseLimit decides: how far the current source has delivered, the
+// oldest request that the table or a late batch needs, and whether the tracker has forgotten the source, for example
+// after a long silence.
 func (m *Merger) TidyBuffer() {
 	buffered := m.deps.Standbys.Sources()
 	latest := m.deps.Standbys.LatestArrival().UnixMicro()
@@ -94,14 +98,16 @@ func (m *Merger) Forget(s standby.Source, upTo time.Time) {
 		"tenant", s.Group.Tenant, "group", s.Group.Name, "source", s.Name, "requests", m.dropBefore(s, upTo.UnixMicro()+1))
 }
 
-// dropBefore drops and counts the requests of a source that arrived before a time, and returns their number.
+// dropBefore drops the buffered requests of a source that arrived before a time in Unix microseconds, and counts their
+// samples. It returns the number of requests.
 func (m *Merger) dropBefore(s standby.Source, before int64) (requests int) {
 	dropped := m.deps.Standbys.TakeBefore(s, before)
 	m.countDropped(s, dropped)
 	return len(dropped)
 }
 
-// oldestNeeded returns the arrival time of the oldest buffered request that a group's table may need.
+// oldestNeeded returns the arrival time of the oldest buffered request that a group's table may need, in Unix
+// microseconds. It returns math.MaxInt64 if no request is needed.
 func (f *tables) oldestNeeded(id fsm.GroupID) int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -106,9 +106,10 @@ func (s *switchover) isAwaitingRound() bool { return isClosed(s.awaitsRound) && 
 // former source has delivered none of its samples.
 func (s *switchover) isOfUnrelated() bool { return s.succession == fill.OfUnrelated }
 
-// backfillUnrelated is backfill for a sender that is not a replica. Fills and late batches have already stored a part
-// of its requests. So it waits for the late batches that are being written, looks up the buffered samples in the log,
-// and writes only the missing ones.
+// backfillUnrelated writes the buffered requests of a new current source that is not a replica into the log. No cutoffs
+// apply, but fills and late batches have already stored a part of its requests. So it waits for the late batches that
+// are being written, looks up the buffered samples in the log, and writes only the missing ones. One lookup takes a
+// limited number of samples, so a long list of requests needs several.
 func (m *Merger) backfillUnrelated(ctx context.Context, s *switchover, items []*standby.Item) (err error) {
 	defer func() { s.unlogged = nil }()
 	if err := m.tables.late.AwaitWrites(ctx); err != nil {

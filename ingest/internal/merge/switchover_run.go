@@ -64,6 +64,11 @@ func (m *Merger) buildCutoffs(ctx context.Context, s *switchover) bool {
 
 // readCutoffs takes the cutoffs from the group's table, and reads the log for whatever the table does not cover. If the
 // log is no longer kept for this switchover, all series get the single cutoff that the state has recorded.
+//
+// The cutoff.Switchover tells the builder how to interpret the log. Guard is how far the two sources' clocks may
+// differ. A batch that is later than Present comes from a wrong clock. Reached is the new server's newest sample time.
+// For a change of path, TookOverAt is the newest sample time of the previous server, and Delivered is the time that the
+// former path's slowest shard has reached.
 func (m *Merger) readCutoffs(ctx context.Context, s *switchover) (*cutoff.Cutoffs, error) {
 	id := s.source.Group
 	options := m.deps.Options()
@@ -112,7 +117,9 @@ func (m *Merger) readCutoffs(ctx context.Context, s *switchover) (*cutoff.Cutoff
 
 // backfillSource writes the new source's buffered requests into the log, and then admits live requests. It returns
 // false if the log rejects the requests because another source has become current, or if ctx is done. Other failures
-// are retried indefinitely, with a growing pause.
+// are retried indefinitely, with a growing pause. Each attempt takes a slot of a semaphore, which limits how many
+// groups are backfilled at the same time. Live requests are admitted under the buffer's lock, and only if the source
+// has no request left in it, so none can overtake a buffered one.
 func (m *Merger) backfillSource(ctx context.Context, s *switchover) bool {
 	admitLiveRequests := func() {
 		s.liveAt = m.deps.Now()
@@ -210,8 +217,8 @@ func (s *switchover) hasPassedCutoffs(now time.Time) bool {
 	return s.passed.Load() && now.Sub(*s.needed.Load()) >= s.margin
 }
 
-// areCutoffsAhead reports whether the cutoffs come from a clock that has since been set back. Such cutoffs would drop
-// all samples.
+// areCutoffsAhead reports whether the cutoffs are more than twice fsm.FutureMax ahead of the group's present time. They
+// then come from a clock that was ahead and has since been corrected, and would drop all new samples.
 func (m *Merger) areCutoffsAhead(s *switchover) bool {
 	limit := m.deps.Tracker.BatchTime(s.source.Group).Add(2 * fsm.FutureMax).UnixMilli()
 	return max(s.cutoffs.Newest(), s.state.Boundary) > limit

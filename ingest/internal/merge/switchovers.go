@@ -57,6 +57,8 @@ type switchover struct {
 	gapCounted atomic.Int64              // the largest gap that figures has returned
 }
 
+// newSwitchovers returns a new leader's registry of switchovers. It queues those that earlier leaders have left
+// unfinished, so that Merger.Run continues them.
 func newSwitchovers(state State) *switchovers {
 	m := &switchovers{
 		state: state, since: state.Applied(), begun: make(chan struct{}, 1), groups: make(map[fsm.GroupID]*switchover),

@@ -61,7 +61,9 @@ func (f *tables) awaitProposals(ctx context.Context, list []*groupTable) error {
 	return commit.Command(ctx, f.deps.Log, &fsm.ClusterOp{FeatureLevel: f.state.FeatureLevel(), Time: f.deps.Now().UnixMilli()})
 }
 
-// retryBuild requests the tables again after a pause. If the node is losing its leadership, ctx is done by then.
+// retryBuild queues the groups' tables to be built again after a pause, and logs err if it is the first of a series of
+// failures. If the build failed because the node is losing its leadership, ctx is done during the pause, and nothing is
+// queued or logged.
 func (f *tables) retryBuild(ctx context.Context, err error, list ...*groupTable) {
 	if !sleep(ctx, retryPause) {
 		return
@@ -146,6 +148,9 @@ func (f *tables) finishBuild(ctx context.Context, b *tableBuild) {
 // install gives a group its table, and reports whether that is its first one. It wakes the requests that wait for the
 // table. The postponed samples are taken from the group's previous table or, if that had none, from their copies in the
 // log.
+//
+// It also records what the table was built with, so that isTrusted can later detect a change: the label options, and
+// how often the group's present time had jumped. builtFrom is the log index from which the table has seen the log.
 func (f *tables) install(g *groupTable, b *tableBuild) (isFirst bool) {
 	g.lock <- struct{}{} // nobody holds it for long while the group has no table
 	defer g.release()

@@ -25,6 +25,7 @@ func (f *tables) newLateWriter() *latebatch.Writer {
 // lateView implements latebatch.Tables.
 type lateView struct{ f *tables }
 
+// IsFilling reports whether a group gets fills now: they are enabled, and the group is not pinned.
 func (v lateView) IsFilling(id fsm.GroupID) bool { return v.f.isFilling(id) }
 
 // Inspect calls use with the group's table locked. It does nothing if the group has no table, or the table is being

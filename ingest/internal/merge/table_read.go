@@ -36,6 +36,8 @@ type unreadRequest struct {
 	body   fill.Body
 }
 
+// standbysOf returns the names of the group's sources that have buffered requests, without spare paths. The caller must
+// not modify the list.
 func (f *tables) standbysOf(g *groupTable) []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -83,8 +85,10 @@ func (f *tables) load(g *groupTable, next *unreadRequest) bool {
 	return !errors.Is(err, decode.ErrOverloaded)
 }
 
+// ageOf returns how long ago a buffered request arrived.
 func (f *tables) ageOf(it *standby.Item) time.Duration { return f.ageAt(it.Arrived) }
 
+// release frees the decoded body of a buffered request, if it has one.
 func (r *unreadRequest) release() {
 	if r.rq != nil {
 		r.rq.Release()
@@ -138,7 +142,8 @@ func (f *tables) readUpTo(g *groupTable, upTo int64) {
 const scannedWait, scannedAfterMax = 100 * time.Millisecond, 8
 
 // readScanned passes a request that has just been buffered to the table, which avoids scanning it a second time. If the
-// table is busy or behind, the request is left to readStandbys.
+// table is busy or behind, the request is left to readStandbys. It reads the earlier unread requests first, and stops
+// once the request's scan has been taken from f.scans.
 func (f *tables) readScanned(ctx context.Context, g *groupTable, id fsm.RequestID) {
 	ctx, cancel := context.WithTimeout(ctx, scannedWait)
 	defer cancel()
@@ -182,9 +187,9 @@ func (u *upkeep) readStandbys(ctx context.Context) {
 	next.release()
 }
 
-// findUnreadNow is findUnread up to the current source's newest sample time. It finds nothing while the group gets no
-// fills. Once a new leader has collected the other nodes' buffered requests, it makes the table read the buffer again
-// from the start. The caller holds the group's lock.
+// findUnreadNow returns the next buffered request that the table should read, given the current source's newest sample
+// time. Its item is nil if there is none, or if the group gets no fills. Once a new leader has collected the other
+// nodes' buffered requests, it makes the table read the buffer again from the start. The caller holds the group's lock.
 func (u *upkeep) findUnreadNow() unreadRequest {
 	if !u.wasReady && isClosed(u.deps.Ready) { // other nodes may have added older requests
 		u.wasReady = true

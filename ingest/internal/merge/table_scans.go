@@ -15,7 +15,8 @@ type offeredScans struct {
 	byID map[fsm.RequestID]*decode.Request
 }
 
-// offer moves the decoded body out of a request. withdraw moves it back, unless it was taken in the meantime.
+// offer moves the decoded body out of a standby's request into o, where the goroutine that passes the request to the
+// table can take it instead of decoding it again. withdraw moves it back, unless it was taken in the meantime.
 func (o *offeredScans) offer(rq *decode.Request) (withdraw func()) {
 	id := rq.ID()
 	o.mu.Lock()
@@ -48,6 +49,7 @@ func (o *offeredScans) take(id fsm.RequestID) *decode.Request {
 	return rq
 }
 
+// has reports whether the decoded body of a standby's request is still waiting here for the table to take it.
 func (o *offeredScans) has(id fsm.RequestID) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -121,6 +121,7 @@ func (u *upkeep) compare() {
 	g.replicas = replicas
 }
 
+// replicasAmong returns the standbys that their comparison with the current source has shown to be replicas.
 func replicasAmong(list []fill.Comparison) (names []string) {
 	for i := range list {
 		if list[i].Kinship == fill.Replica {
@@ -158,6 +159,12 @@ func forSwitchovers(list []fill.Comparison) map[string]tracker.TargetComparison 
 
 // describe adds the results of the comparisons to a status. Each standby is described in only one way. A difference is
 // reported only after it has lasted for a time that depends on MaxLag, so that a restart or a rollout raises no alarm.
+//
+// status.Addresses gets the standbys that are the current source itself behind another network address, and Strangers
+// gets the unrelated ones. Configurations gets the replicas whose configuration seems to differ. For the other
+// replicas, Lacks says which side lacks targets. Differ is set if the sources do not look like replicas: there are
+// Strangers, each side lacks targets of the other, or they share few series. A standby that is behind or not yet
+// classified is left out.
 func (u *upkeep) describe(list []fill.Comparison, status *FillStatus) {
 	current := fsm.ServerOf(u.g.current)
 	now := u.deps.Now()

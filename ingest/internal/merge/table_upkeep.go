@@ -41,8 +41,9 @@ func (f *tables) delay(id fsm.GroupID) time.Duration {
 	return fill.DelayFor(f.deps.Tracker.SilenceTimeout(id))
 }
 
-// configure gives a table the settings that can change while it exists: after a reload, or as the leader learns more
-// about the group.
+// configure gives a table the settings that can change while it exists, after a reload or as the leader learns more
+// about the group: how far the sources' clocks may differ (Guard), how long a source takes to send a sample (Delay),
+// and whether the group has ever had replicas.
 func (f *tables) configure(id fsm.GroupID, t *fill.Table) {
 	t.Guard = f.deps.Options().ClockSkewGuard
 	t.Delay = f.delay(id)
@@ -125,11 +126,12 @@ func (u *upkeep) repeat(ctx context.Context, step func() (again bool)) {
 	}
 }
 
-// horizon returns the sample time up to which the current source has sent everything that it has. Its shards send at
-// different moments, so the horizon is the source's clock minus the patience. It is also no later than the clock's
-// value one patience ago, because the clock of a source that is catching up advances with its fastest shard. h.Retried
-// also allows for a shard that must retry a request. ok is false until the clock has been observed for one patience.
-// horizon records the readings that it needs in g.clocks.
+// horizon returns in h.Usual the sample time up to which the current source has sent everything that it has. Its shards
+// send at different moments, and each may take up to the patience (10 s by default) to send a sample. So the horizon is
+// the table's clock minus the patience. It is also no later than the clock's value one patience ago, because the clock
+// of a source that is catching up advances with its fastest shard. h.Retried is an earlier time, which also allows for
+// a shard that must retry a request. ok is false until the clock has been observed for one patience. horizon records
+// the readings that it needs in g.clocks.
 func (u *upkeep) horizon() (h fill.Horizon, ok bool) {
 	g := u.g
 	now := u.deps.Now()
@@ -196,8 +198,8 @@ func (u *upkeep) releaseDue(ctx context.Context) (again bool) {
 	return !isDone
 }
 
-// expire is one step of forgetting old series. It reports whether more steps remain. A table that is running out of ids
-// for sources is rebuilt.
+// expire is one step of making the table forget old series. It reports whether more steps remain. The table refers to
+// sources by small numbers; if it is running out of them, it is rebuilt.
 func (u *upkeep) expire() (again bool) {
 	isDone := u.g.table.Expire()
 	if isDone && !u.g.table.HasRoomForSources() {

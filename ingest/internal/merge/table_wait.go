@@ -107,9 +107,10 @@ func (f *tables) extendPause(ctx context.Context, w *write, a *awaitedScrapes) b
 	return true
 }
 
-// judgeBriefWait is judgeWait for a sender that may drop a request instead of retrying it. Whatever the reason, the
-// request only pauses, for at most briefPause, and only for a source that is sending. It returns nil if the request may
-// be written now.
+// judgeBriefWait decides whether a request should wait for another source's scrapes, which could no longer be filled in
+// once the request is written. It is for a sender that may drop a request instead of retrying it. So the request is
+// never rejected: it only pauses, for at most briefPause, and only for a source that is sending. The result is the next
+// step of that pause, or nil if the request may be written now. The caller holds g.lock.
 func (f *tables) judgeBriefWait(g *groupTable, w *write) *obstacle {
 	now := f.deps.Now()
 	if !g.mayPause(w, now, briefPause) {
@@ -136,8 +137,9 @@ func (f *tables) awaitedFormer(g *groupTable, now time.Time) string {
 	return ""
 }
 
-// mayPause reports whether a request has time left for a pause, and its group's consecutive pauses have not reached
-// inARow.
+// mayPause reports whether a request of the current source may pause for another pauseStep, to wait for another
+// source's scrape. The request must not pass the deadline that its first pause has set, and the group's consecutive
+// pauses must not have reached inARow.
 func (g *groupTable) mayPause(w *write, now time.Time, inARow time.Duration) bool {
 	if deadline, hasPaused := g.deadlines[w.ID()]; hasPaused && now.Add(pauseStep).After(deadline) {
 		return false
@@ -145,8 +147,9 @@ func (g *groupTable) mayPause(w *write, now time.Time, inARow time.Duration) boo
 	return g.pauses.allows(now, inARow)
 }
 
-// pause charges one step of a request's pause to the group's budget. The first step sets the request's deadline, which
-// applies to all its attempts. pause returns nil if there is no room to store the deadline.
+// pause returns an obstacle that makes a request wait for one pauseStep, and adds that step to the time that the group
+// has spent pausing. The first step sets the request's deadline to total from now, which also applies to its retries.
+// pause returns nil if there is no room to store the deadline, and the request then does not wait.
 func (g *groupTable) pause(w *write, now time.Time, total time.Duration) *obstacle {
 	if _, hasPaused := g.deadlines[w.ID()]; !hasPaused {
 		maps.DeleteFunc(g.deadlines, func(_ fsm.RequestID, at time.Time) bool { return now.Sub(at) > deadlineMemory })
@@ -193,7 +196,8 @@ func (b *pauseBudget) allows(now time.Time, inARow time.Duration) bool {
 	return b.spentAt(now) < inARow/2
 }
 
-// spend charges a pause of pauseStep that starts now.
+// spend adds a pause of pauseStep that starts now to the time that a group's requests have spent waiting for another
+// source. The part that overlaps the previous pause, which lasts until paidUpTo, is not added again.
 func (b *pauseBudget) spend(now time.Time) {
 	until := now.Add(pauseStep)
 	b.spent = b.spentAt(now) + max(0, min(pauseStep, until.Sub(b.paidUpTo)))

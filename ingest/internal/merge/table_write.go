@@ -21,6 +21,11 @@ const (
 
 // propose proposes the batches of a prepared request, unless it meets an obstacle. It first commits the standbys'
 // samples that fill holes before the request's samples.
+//
+// Metadata, samples without a source, and requests of a group without a table are proposed directly. Other requests go
+// through the table under the group's lock. If the request may end a hole (needsStandbys), the table first reads the
+// standby buffer, and the request may have to wait for another source. After success, w.table is set, and the caller
+// must call Merger.await to tell the table the outcome.
 func (f *tables) propose(ctx context.Context, w *write) (*obstacle, error) {
 	if f.state == nil || w.flags&fsm.FlagWithoutSource != 0 || w.Scan.Counts.Samples() == 0 {
 		return nil, f.proposeBatches(ctx, w)
@@ -66,6 +71,9 @@ func (f *tables) propose(ctx context.Context, w *write) (*obstacle, error) {
 	return nil, nil
 }
 
+// proposeBatches proposes a prepared request to the log without waiting for the commit, and sets w.batches and
+// w.isDuplicate. If the request has samples from the future although its source's scrapes are on time, the batches get
+// fsm.FlagAhead, so that those samples do not move the group's newest sample time into the future.
 func (f *tables) proposeBatches(ctx context.Context, w *write) (err error) {
 	origin := w.origin()
 	if f.isAheadOfScrapes(w.Request) && f.state != nil && f.state.FeatureLevel() >= fsm.Level7 {
@@ -75,7 +83,10 @@ func (f *tables) proposeBatches(ctx context.Context, w *write) (err error) {
 	return err
 }
 
-// bodyOf prepares a decoded request for the table. It needs no lock.
+// bodyOf prepares a decoded request for the table. It needs no lock. The table ignores sample times after Believed as
+// wrong, and Replicas names the labels in which two servers may differ. Present is set only if the request has samples
+// from the future although its source's scrapes are on time; the source then counts as having reached no later time
+// than Present.
 func (f *tables) bodyOf(rq *decode.Request) fill.Body {
 	present := f.deps.Tracker.BatchTime(rq.Source.Group).UnixMilli()
 	body := fill.Body{Request: &rq.Scan.Request, Hashes: rq.Hashes(), Replicas: rq.SameTarget, Believed: present + fsm.FutureMax.Milliseconds()}
@@ -86,6 +97,8 @@ func (f *tables) bodyOf(rq *decode.Request) fill.Body {
 	return body
 }
 
+// isAheadOfScrapes reports whether a request has samples from the future although its source's scrapes are on time.
+// Such timestamps come from an exporter or a pushing application, and do not show how far the source has got.
 func (f *tables) isAheadOfScrapes(rq *decode.Request) bool {
 	return f.deps.Tracker.IsAheadOfScrapes(rq.Source.Group, rq.Source.Name, rq.Scan.Counts)
 }
@@ -93,7 +106,9 @@ func (f *tables) isAheadOfScrapes(rq *decode.Request) bool {
 // isFilling reports whether a group gets fills now.
 func (f *tables) isFilling(id fsm.GroupID) bool { return f.isEnabled(id) && !f.state.IsPinned(id) }
 
-// admit takes a request through the table, commits the fills before it, and proposes it.
+// admit takes a request through the table, commits the fills before it, and proposes it. The table may take samples out
+// of the request (IsCut), whose batches are then built again: LeftOut counts the deduplicated and postponed ones, and
+// Moved counts those that were written together with the fills. The caller holds g.lock.
 func (f *tables) admit(ctx context.Context, g *groupTable, w *write, body fill.Body) error {
 	result, err := g.table.Admit(body, f.isFilling(g.id) && !g.budget.isSuspended)
 	if err != nil {

@@ -231,6 +231,8 @@ func (f *tables) leave(id fsm.GroupID) {
 	}
 }
 
+// acquire takes the group's lock, or returns an error if ctx is done first. It does not check that the table is usable;
+// tryTable does.
 func (g *groupTable) acquire(ctx context.Context) error {
 	select {
 	case g.lock <- struct{}{}:
@@ -240,6 +242,7 @@ func (g *groupTable) acquire(ctx context.Context) error {
 	}
 }
 
+// release unlocks the group.
 func (g *groupTable) release() { <-g.lock }
 
 // tryTable locks a group if its table is up to date with the log and the current source, or if the group is closed. If
@@ -277,7 +280,9 @@ func (f *tables) mayHaveLostBatch(g *groupTable) bool {
 	return epoch != last.epoch && f.deps.Now().Sub(last.at) < unknownOutcomeMemory
 }
 
-// acquireTable is tryTable for callers that hold no decoded body of their own. It waits while the table is built.
+// acquireTable waits until the group's table is built and up to date, and returns with the group's lock held. The
+// caller must then call g.release, and g.table is nil if g.isClosed. After an error, the lock is not held. The caller
+// should hold no decoded body, because a build can take seconds, and other requests need that memory.
 func (f *tables) acquireTable(ctx context.Context, g *groupTable) error {
 	for {
 		o, err := f.tryTable(ctx, g)
@@ -342,6 +347,8 @@ func (f *tables) restorePostponed(g *groupTable) {
 	g.postponed = nil
 }
 
+// dropTable frees the group's table and all that depends on it: the cached slices, the readings of the table's clock,
+// and how far it has read the standby buffer. The caller holds g.lock.
 func (g *groupTable) dropTable() {
 	g.table.Close()
 	g.table = nil
@@ -360,7 +367,8 @@ const (
 
 // lendIfEqualToLog calls use with the table of a group that has switched over to epoch, and with the index from which
 // the table has seen the log. It does not call use if there is no table, or if the table may contain a sample that is
-// not in the log: a cutoff from that sample would leave a hole.
+// not in the log: a cutoff from that sample would leave a hole. The table is known to equal the log (isSettled) once
+// every request that went through it has its outcome, and none has failed. It waits about confirmWait for that.
 func (f *tables) lendIfEqualToLog(ctx context.Context, id fsm.GroupID, epoch uint64, use func(t *fill.Table, from uint64)) {
 	g := f.find(id)
 	if g == nil {

@@ -35,6 +35,7 @@ type write struct {
 	isDuplicate bool // the log already has the request
 }
 
+// isBackfill reports whether the request comes from the standby buffer, instead of being a live request.
 func (w *write) isBackfill() bool { return w.flags&fsm.FlagBackfill != 0 }
 
 // forCutoffs returns the decoded request in the form that package cutoff takes. Only a buffered request has an arrival
@@ -47,6 +48,7 @@ func (w *write) forCutoffs() cutoff.Request {
 	return r
 }
 
+// origin returns the source, protocol, epoch and flags with which the request's batches go into the log.
 func (w *write) origin() commit.Origin {
 	return commit.Origin{Source: w.Source, Protocol: w.Protocol, Epoch: w.epoch, Flags: w.flags}
 }
@@ -113,7 +115,9 @@ func (m *Merger) prepare(w *write) (err error) {
 
 // deduplicate removes the samples at or below the cutoffs: the old source had delivered them before the switchover. A
 // backfill of an unrelated source has no cutoffs, and instead removes exactly the samples that the log already has.
-// deduplicate may run again for the same request. It sets w.deduplicated and, for a backfill, w.passed.
+// deduplicate may run again for the same request. It sets w.deduplicated and, for a backfill, w.passed. w.passed has
+// the hashes of the series with samples left. Unless the source is known to be a replica, w.unexamined counts the
+// removed samples for which the log has no evidence of delivery.
 func (m *Merger) deduplicate(w *write) {
 	s := w.switchover
 	scan := w.Scan
