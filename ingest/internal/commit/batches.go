@@ -40,6 +40,7 @@ func Cut(rq *decode.Request, isWhole bool) ([]wire.Part, error) {
 	return parts, nil
 }
 
+// isEmpty reports whether a batch body has nothing to store: no samples, metadata or exemplars.
 func isEmpty(p wire.Part) bool {
 	return p.Counts.Samples() == 0 && p.Counts.Metadata+p.Counts.Exemplars == 0
 }
@@ -52,6 +53,7 @@ type Origin struct {
 	Flags    fsm.BatchFlags
 }
 
+// batch returns a batch whose group, source, epoch, protocol and flags are set. The caller adds the body and the rest.
 func (o Origin) batch() fsm.Batch {
 	return fsm.Batch{Group: o.Source.Group, Source: o.Source.Name, Epoch: o.Epoch, Protocol: o.Protocol, Flags: o.Flags}
 }

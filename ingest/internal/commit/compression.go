@@ -42,6 +42,8 @@ type compression struct {
 	isGrowing bool
 }
 
+// newCompression returns the compression for one leadership, with a CPU budget in proportion to the number of cores. If
+// state cannot report the backlog, batches are never recompressed.
 func newCompression(state State) *compression {
 	cores := runtime.GOMAXPROCS(0)
 	bytes := cores * zstdBytesPerCore
@@ -71,7 +73,8 @@ func (l *Log) Pack(protocol wire.Protocol, parts []wire.Part) {
 	}
 }
 
-// takeBudget reports whether a body of this size should be recompressed, and if so charges it to the CPU budget.
+// takeBudget reports whether a body of this size should be recompressed to save disk space: a backlog is growing, and
+// the limit on recompressed bytes per second has room. If so, the bytes count against that limit.
 func (c *compression) takeBudget(bytes int) bool {
 	now := time.Now()
 	return c.backlogGrows(now) && c.cpu.AllowN(now, bytes)

@@ -161,8 +161,9 @@ func (c *Counters) addSwitchover(id fsm.GroupID, d fsm.SwitchoverCounters) {
 	}
 }
 
-// AddBeforeResponse is like Add, for a live request. If the request has deduplicated samples, it also commits the
-// counters, because that count would be lost if the leader died after the response.
+// AddBeforeResponse counts the samples of a live request that are not in its batches. If some were deduplicated, it
+// also commits the counters, because that count would be lost if the leader died after the response. If the commit
+// fails, the sender retries, and the request's id in c.uncommitted keeps it from being counted twice.
 func (c *Counters) AddBeforeResponse(ctx context.Context, rq *decode.Request, u Unwritten) error {
 	if u.Deduplicated == 0 {
 		c.Add(u)

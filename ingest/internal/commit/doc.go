@@ -18,7 +18,12 @@
 //   - switchover: a change of the current source. It begins the group's next epoch.
 //   - backfill: writing the new current source's buffered requests to the log after a switchover.
 //   - fill: a standby's sample that is stored because the current source has none for that time (a hole).
+//   - table: the leader's record of each series of a group, from which it decides on fills.
+//   - postponed sample: a stale marker or `up` = 0 of the current source that waits for a standby's scrape, which may
+//     replace it. The log gets a copy of it for the next leader.
 //   - batch: an entry of the Raft log (the log) with samples.
+//   - to propose: to hand an entry to Raft. The entry is durable only once it is committed.
+//   - part: the body of one batch. A large request is cut into several parts.
 //   - late batch: a batch with samples that are older than samples of its group that the log already has.
 //   - command: a log entry other than a batch.
 //   - excerpt: samples that were taken out of a request and are written separately, such as fills.

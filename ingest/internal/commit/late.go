@@ -18,8 +18,8 @@ type Late struct {
 	Gap   *fsm.GapRecord // the gap that the samples close; nil: none
 }
 
-// closedBy returns the time range of part, clamped to the gap, or nil if there is no gap. Clamping is needed because
-// some targets stopped earlier or resumed later than their group.
+// closedBy returns the period of late.Gap that the samples of part close, or nil if there is no gap. That is their time
+// range, clamped to the gap, because some targets stopped earlier or resumed later than their group.
 func (late *Late) closedBy(part wire.Part) *fsm.Period {
 	if late.Gap == nil {
 		return nil
@@ -29,8 +29,8 @@ func (late *Late) closedBy(part wire.Part) *fsm.Period {
 	return &fsm.Period{From: clamp(part.Counts.MinTime), To: clamp(part.Counts.MaxTime)}
 }
 
-// ImportID returns the id for the late batches of a whole request. A backfill of the request would use the same id, and
-// so be dropped as a duplicate.
+// ImportID returns the id for a buffered request that is written whole as late batches. It is the id that the request
+// would get in a backfill, so the log drops a later backfill of the same request as a duplicate.
 func (l *Log) ImportID(rq *decode.Request, parts []wire.Part) fsm.RequestID {
 	return batchID(rq, parts, l.now())
 }

@@ -54,7 +54,10 @@ func (c *Counters) SetPending(pending map[fsm.GroupID]uint64) {
 // standbyGroupBytes is an upper bound on the encoded size of one group's counts, excluding its names.
 const standbyGroupBytes = 400
 
-// takeStandbyCounts takes as many outcomes as fit into one log entry. The caller holds mu.
+// takeStandbyCounts removes as many groups' outcomes from c.standbys as fit into one log entry, and returns them as a
+// command with the next sequence number. Withheld and unexamined samples are counted by reason. Pending is the number
+// of samples that are still in the standby buffer, and AlsoReceived is how many of the counted ones are in the group's
+// other counters too. The caller holds mu.
 func (c *Counters) takeStandbyCounts() *fsm.StandbyCounts {
 	c.number++
 	change, size := &fsm.StandbyCounts{Origin: c.origin, Seq: c.number}, 0

@@ -14,8 +14,8 @@ type Watcher interface {
 }
 
 // isWatched reports whether the Watcher, which looks for gaps, is shown batches of this origin. It sees live requests,
-// backfills and fills. It does not see batches with any other flag: copies of postponed samples, which are not
-// accepted, and batches with samples that are ahead of their source's clock.
+// backfills and fills, whose samples are accepted. It does not see batches with any other flag, such as copies of
+// postponed samples.
 func (l *Log) isWatched(o Origin) bool {
 	const progress = fsm.FlagWithoutSource | fsm.FlagBackfill | fsm.FlagFill | fsm.FlagAhead
 	return l.Watcher != nil && o.Flags&^progress == 0

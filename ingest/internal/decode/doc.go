@@ -16,5 +16,6 @@
 //   - scan: to parse a decompressed body and validate its series; also the result of that.
 //   - bad series: a series that the scan has rejected. The other series of its request are still stored.
 //   - budget: the limit on the memory of all requests in flight.
+//   - to reserve, or to charge: to count memory against the budget. Buffer.charged is what a buffer has reserved.
 //   - batch: an entry of the Raft log with samples of one request.
 package decode

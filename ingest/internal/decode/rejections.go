@@ -44,7 +44,8 @@ func (s *Scan) Rejections() (list Rejections) {
 	return list
 }
 
-// AddSeries adds a series if the scan has rejected it, or a part of it.
+// AddSeries adds a series if the scan has rejected it (it has a Reason), or only an exemplar or its metadata (it has
+// only a Detail). In the second case, no samples are counted as rejected.
 func (r *Rejections) AddSeries(s *wire.Series) {
 	switch {
 	case s.Reason != "":

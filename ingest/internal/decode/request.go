@@ -75,8 +75,8 @@ func IDOf(hash xxh3.Uint128, from standby.Source) fsm.RequestID {
 	return xxh3.Hash128(text).Bytes()
 }
 
-// Hashes returns the hash of each series of a decoded request, as wire.Request.AppendHashes does. The list is valid
-// until Release.
+// Hashes returns a hash of the labels of each series of a decoded request, in the order of Scan.Series. It computes
+// them at the first call (wire.Request.AppendHashes). The list is valid until Release.
 func (r *Request) Hashes() []uint64 {
 	if s := r.Scan; len(s.hashes) != len(s.Series) {
 		s.hashes = s.AppendHashes(s.hashes[:0], r.Labels)

@@ -46,6 +46,7 @@ func (a addresses) targets() addresses {
 	return targets
 }
 
+// hasAnyOf reports whether the two sets have an address in common.
 func (a addresses) hasAnyOf(others addresses) bool {
 	for hash := range others {
 		if _, has := a[hash]; has {

@@ -23,9 +23,10 @@ type clockState interface {
 var _ clockState = (*fsm.FSM)(nil)
 
 // SetClocksBack corrects the times in the state that are ahead of the clocks of all active sources, as the tracker has
-// observed them. A failed command is proposed again at the next call. A clock that was ahead leaves such times behind,
-// and correct samples would look old until real time caught up. It corrects each group's newest sample times, and the
-// log's clock if that is ahead of all groups. Below feature level 3, the command does not exist.
+// observed them. A clock that was ahead leaves such times behind, and correct samples would look old until real time
+// caught up. It sets each group's newest sample times back to the time that its sources have reached, and the log's
+// clock if that is ahead of all groups. It skips a group in which no source is sending (IsHeard). A failed command is
+// proposed again at the next call. Below feature level 3, the command does not exist.
 func (e *Elector) SetClocksBack(ctx context.Context) {
 	state, canSetBack := e.deps.State.(clockState)
 	if !canSetBack || state.FeatureLevel() < fsm.Level3 {
@@ -49,11 +50,14 @@ func (e *Elector) SetClocksBack(ctx context.Context) {
 	}
 }
 
-// isAhead reports whether ms is so far after present that the state can only have accepted it under a wrong clock.
+// isAhead reports whether the sample time ms is clearly more than fsm.FutureMax after present. The state ignores times
+// beyond that limit, so it can only have recorded this one while the clock was wrong.
 func isAhead(ms int64, present time.Time) bool {
 	return ms > present.Add(fsm.FutureMax+fsm.FutureMax/2).UnixMilli()
 }
 
+// setBack commits a command that lowers the future times in the state to op.Time, and logs its success. A failure is
+// ignored, because the next SetClocksBack finds the same times again.
 func (e *Elector) setBack(ctx context.Context, op *fsm.ClockOp, logger *slog.Logger) {
 	if err := commit.Command(ctx, e.deps.Log, op); err == nil {
 		logger.Info("reset future timestamps that a wrong clock had left in the cluster's state", "to", time.UnixMilli(op.Time).UTC())

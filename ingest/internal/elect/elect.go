@@ -17,10 +17,13 @@
 //   - switchover rule: the pure functions of package fsm that decide which source should be current.
 //   - backfill: writing the new current source's buffered requests to the log after a switchover.
 //   - path: one remote_write entry of a server that has an entry for each node. Each path is a separate source.
+//   - server: the sender behind a source. All paths of one Prometheus have the same server (fsm.ServerOf).
 //   - spare path: a path other than the one in use for its server. Its requests are only buffered.
 //   - silent: a source has sent nothing for longer than its timeout.
 //   - gap: a period for which a group has no samples.
 //   - address: the `job` and `instance` of a series, which identify its target.
+//   - valid series: a series that was not rejected when its request was decoded. Its Reason is empty.
+//   - survey: the addresses that have been found in a standby's buffered requests so far.
 //   - batch: an entry of the Raft log (the log) with samples.
 //   - late batch: a batch with samples that are older than samples of its group that the log already has.
 //   - margin: the last minutes of the log, which are kept for switchovers (the setting standby.margin).

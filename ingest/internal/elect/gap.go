@@ -23,10 +23,10 @@ func (e *Elector) CheckGap(ctx context.Context, rq *decode.Request, seen *tracke
 	return e.checkSkip(ctx, rq, epoch)
 }
 
-// checkSilence is the part of CheckGap that considers other servers. If the request begins after a gap, it switches to
-// a standby that has the missing samples, or makes the sender retry while such a standby may still appear. It returns
-// nil if the request may be written. A new leader may not know yet how long the source usually pauses, and then learns
-// that from the log first.
+// checkSilence returns nil if a live request may be written without losing samples that another server has. If the
+// request begins after a gap, it switches to a standby that has the missing samples, or makes the sender retry while
+// such a standby may still appear. A new leader may not know yet how long the source usually pauses, and then learns
+// that from the log first. seen is the tracker's record of the request's source.
 func (e *Elector) checkSilence(ctx context.Context, rq *decode.Request, seen *tracker.Source, epoch uint64) error {
 	counts := rq.Scan.Counts
 	isAfterGap, isGuess := seen.BeginsAfterGap(counts)

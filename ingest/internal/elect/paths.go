@@ -93,6 +93,7 @@ func (e *Elector) skipEvidence(it *standby.Item) func(*wire.Series) bool {
 	return anySeries
 }
 
+// anySeries is a filter for extendWithin that accepts every series.
 func anySeries(*wire.Series) bool { return true }
 
 // extendWithin extends found to include the sample times strictly inside p. It considers only valid series for which
@@ -116,6 +117,7 @@ func (e *Elector) afterAccepted(id fsm.GroupID) fsm.Period {
 	return fsm.Period{From: e.deps.State.NewestAccepted(id), To: e.deps.Tracker.BatchTime(id).Add(fsm.FutureMax).UnixMilli()}
 }
 
+// changeOfPath returns the switchover that makes to, a spare path of the current server, the group's current source.
 func (e *Elector) changeOfPath(g *fsm.Group, to standby.Source) fsm.Switchover {
 	return fsm.Switchover{Group: g.ID, FromEpoch: g.Epoch, To: to.Name, Reason: fsm.ReasonPath, Time: e.deps.Now().UnixMilli()}
 }

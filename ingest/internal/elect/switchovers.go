@@ -43,7 +43,8 @@ func (e *Elector) CheckGroups(ctx context.Context) {
 	}
 }
 
-// awaitOrWarn is like awaitSwitchover, but logs the error, because no request is waiting to receive it.
+// awaitOrWarn waits until a proposed switchover is decided, and has its backfill started if it was applied. It logs a
+// failure instead of returning it, because no request is waiting to receive the error.
 func (e *Elector) awaitOrWarn(ctx context.Context, p *proposedSwitchover) {
 	if err := e.awaitSwitchover(ctx, p); err != nil && ctx.Err() == nil {
 		e.deps.Logger.Warn("a switchover may have failed; the leader tries again if it is still needed",

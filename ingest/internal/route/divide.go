@@ -171,8 +171,9 @@ func (rq *Request) sortSeriesBySource() []share {
 	return shares
 }
 
-// buildRequestPerSource makes a request of each share that has good series. It removes the labels that name the source. Metadata becomes a
-// request without a source.
+// buildRequestPerSource makes a request of each share that has good series. It removes the labels that name the source.
+// Metadata becomes a request without a source. Each source's request gets an id from the original body and that source,
+// so that a retry is recognized. It fails if the new bodies together exceed MaxInflightBytes.
 func (rq *Request) buildRequestPerSource(shares []share) (parts []Request, err error) {
 	hash := xxh3.Hash128(rq.Body) // of the whole body, because a copy of the body may be divided differently
 	room := rq.MaxInflightBytes   // in remote write 2.0, each new request repeats the texts that its series share with others

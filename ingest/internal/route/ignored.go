@@ -51,6 +51,7 @@ func (m *recentlyIgnored) note(rq *Request, now time.Time) {
 	}
 }
 
+// expire forgets the ignored headers and URL parameters that no request has had for ignoredMemory. The caller holds mu.
 func (m *recentlyIgnored) expire(now time.Time) {
 	maps.DeleteFunc(m.byName, func(_ string, item Ignored) bool { return now.Sub(item.Last) > ignoredMemory })
 }

@@ -16,7 +16,10 @@ import (
 // scrapes.
 const scrapesMax = 4096
 
-// noteDecoded passes the tracker the facts that it currently needs from a decoded request.
+// noteDecoded passes the tracker the facts that it currently needs from a decoded request. It always passes the counts
+// and the times of `up`. The other facts take work to read, so they are read only on demand: series from which to learn
+// the scrape interval, a standby's targets to check for overlap with the current source's, the samples for an audit,
+// and the external labels. A repeated request (countedBytes is 0) is left out of an audit.
 func (rq *Request) noteDecoded(counts wire.Counts) {
 	rq.seen.NoteCounts(counts, readUps(rq.Scan), rq.countedBytes)
 	if isNeeded, isOnlyUp := rq.seen.NeedsSeries(); isNeeded {
@@ -88,8 +91,10 @@ func (rq *Request) readScrapes(room []tracker.Scrape, isWanted func(*wire.Series
 	return rq.readScrapesAt(room, func(i int) bool { return isWanted(&rq.Scan.Series[i]) })
 }
 
-// readScrapesAt is readScrapes with a filter that takes the index of a series. The hashes leave out the labels in which
-// two servers may differ, so the same target has the same hash for all sources.
+// readScrapesAt returns the series hash and time of each sample of the valid series whose index isWanted accepts,
+// reusing the memory of room. Whenever it has scrapesMax samples, it keeps only the half with the smallest hashes,
+// which are the ones that the tracker watches. The hashes leave out the labels in which two servers may differ, so the
+// same target has the same hash for all sources.
 func (rq *Request) readScrapesAt(room []tracker.Scrape, isWanted func(series int) bool) []tracker.Scrape {
 	s, scrapes := rq.Scan, room[:0]
 	for i := range s.Series {

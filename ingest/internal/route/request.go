@@ -41,6 +41,7 @@ type Envelope struct {
 	RetriesRejected bool // the sender retries indefinitely after a 400
 }
 
+// sourceOf returns the group and source of a request, as the key that the standby buffer and the counters use.
 func sourceOf(from tracker.Request) standby.Source {
 	return standby.Source{Group: from.Group, Name: from.Source}
 }
@@ -72,6 +73,8 @@ type Answer struct {
 // WrittenCounts are the numbers of samples, histograms and exemplars that the answer to a remote write 2.0 request reports as written.
 type WrittenCounts [3]uint64
 
+// newWrittenCounts returns the values for remote write 2.0's response headers: samples, histograms and exemplars
+// written.
 func newWrittenCounts(c wire.Counts) WrittenCounts {
 	return WrittenCounts{uint64(c.Floats), uint64(c.Histograms), uint64(c.Exemplars)}
 }

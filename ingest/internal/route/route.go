@@ -25,6 +25,9 @@
 //   - without a source: metadata or series that are accepted whichever source is current (NeverCurrent).
 //   - round: one scrape of each of a source's targets.
 //   - audit: the tracker's check that all paths of a server send the same samples.
+//   - scrape: the hash of a series and the time of one of its samples (tracker.Scrape), usually of `up`.
+//   - replica label: a label that names the source of a series. It is not stored.
+//   - seen: the tracker's record of a request's source (Request.seen).
 //   - tracker: the leader's record of when each source sends, how new its samples are, and what its clock shows.
 //   - state: the replicated state of package fsm, which all nodes derive from the log.
 //   - feature level: the version of the log formats that the cluster may use. fsm.Level5 is level 5.
