@@ -41,7 +41,9 @@ type provisionalGap struct {
 }
 
 // isFinal reports whether no shard can be expected to fill the gap any more. After an outage, one shard of a Prometheus
-// may catch up minutes before another.
+// may catch up minutes before another. So the gap must not have been narrowed for settleTime (changed), and no request
+// with samples from before its end must have arrived for as long (lagged). Such requests delay the result by at most
+// laggingMax.
 func (p *provisionalGap) isFinal(now time.Time) bool {
 	unchanged := now.Sub(p.changed)
 	if unchanged < settleTime {
@@ -141,9 +143,10 @@ func (g *group) needsAllTimes(counts wire.Counts) bool {
 	return counts.MaxTime-counts.MinTime > fsm.GapThreshold(0) // a gap may lie within the request
 }
 
-// endPause is called when a request arrives, and updates usualPause from the pause before it. A long pause decays to
-// zero in ten times its length. An outage counts only as the longest pause that would not be a gap. usualPause
-// determines how long the group may be quiet before it counts as silent.
+// endPause is called when a request arrives, and updates usualPause from the pause before it (g.quiet). usualPause
+// determines how long the group may send nothing before it counts as silent. A long pause decays to zero in ten times
+// its length. An outage counts only as the longest pause that would not be a gap, plus the time for which the source
+// collects scrapes in one request (g.span).
 func (g *group) endPause() {
 	longest := time.Duration(fsm.GapThreshold(g.interval))*time.Millisecond + g.span
 	g.usualPause = max(min(g.quiet, longest), g.usualPause-g.quiet/10)
@@ -188,7 +191,8 @@ func (g *group) addScrapes(times []int64, present int64, now time.Time) {
 }
 
 // advance records a scrape that is newer than all others. If it is much newer, the time between them is a gap. A group
-// without an interval only remembers that time as idle; see reviewIdle.
+// without an interval only remembers that time as idle; see reviewIdle. No gap is opened if only samples from the
+// future have arrived since the previous scrape (isAhead).
 func (g *group) advance(to int64, now time.Time) {
 	p := fsm.Period{From: g.newest, To: to}
 	g.newest = to
@@ -241,8 +245,9 @@ func (g *group) reviewIdle(scrapes []scrape, now time.Time) {
 	}
 }
 
-// causeAt returns the cause of a gap that begins at from. highlander is the cause if it was unavailable, or rejected
-// writes, before it saw the group fall silent.
+// causeAt returns the cause of a gap that begins at from. highlander is the cause if it was unavailable (until
+// awayUntil) or rejected writes (until rejectedUntil) after the gap began, and before it saw the group fall silent.
+// Otherwise the sources were silent.
 func (g *group) causeAt(from int64) string {
 	switch {
 	case from < g.awayUntil:
@@ -254,7 +259,8 @@ func (g *group) causeAt(from int64) string {
 }
 
 // narrow records a scrape at t that is not newer than the group's newest. If t is inside a provisional gap, the gap is
-// split there, and parts that are too short to be gaps are dropped.
+// split there, and parts that are too short to be gaps are dropped. If t is inside a gap that is already final
+// (g.listed), it is queued to close that part of the gap in the state.
 func (g *group) narrow(t int64, now time.Time) {
 	isInside := func(p fsm.Period) bool { return p.From < t && t < p.To }
 	if slices.ContainsFunc(g.listed, isInside) {

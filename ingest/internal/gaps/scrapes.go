@@ -23,8 +23,8 @@ type scrape struct {
 }
 
 // readScrapes appends the samples of the request's valid series to scrapes, or only those of `up` if isOnlyUp is set.
-// Series that would exceed scrapesMax are only counted in rest. A series that wanted does not match is skipped if it
-// has the same time as the previous sample.
+// Series that would exceed scrapesMax are only counted in rest. wanted matches the series from which the interval is
+// learned. Other series matter only for their times, so they are skipped if they repeat the previous sample's time.
 func readScrapes(scrapes []scrape, rq *wire.Request, labels wire.Labels, isOnlyUp bool, wanted *seriesFilter,
 ) (_ []scrape, rest wire.Counts) {
 	var few [8]wire.Sample

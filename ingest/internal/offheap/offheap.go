@@ -19,6 +19,7 @@ type Lists struct{ mapped [][]byte }
 // mappedMin is the size of the smallest list that is mapped. It is a multiple of every page size.
 const mappedMin = 256 << 10
 
+// sizeOf returns the size in bytes of a list with that many items.
 func sizeOf[T Item](items int) int {
 	var item T
 	return items * int(unsafe.Sizeof(item))
@@ -29,7 +30,9 @@ func listIn[T Item](memory []byte, length, capacity int) []T {
 	return unsafe.Slice((*T)(unsafe.Pointer(&memory[0])), capacity)[:length]
 }
 
-// Make returns a zeroed list. A small list is allocated on the heap, and so is a list that cannot be mapped.
+// Make returns a zeroed list, which the caller must free with Free or FreeAll. A list of at least mappedMin bytes is
+// mapped: it gets its memory from mmap(2), and l keeps track of that memory. A smaller list is allocated on the heap,
+// and so is one for which mmap fails.
 func Make[T Item](l *Lists, length, capacity int) []T {
 	if size := sizeOf[T](capacity); size >= mappedMin {
 		if memory, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE); err == nil {
@@ -46,7 +49,8 @@ func find[T Item](l *Lists, list []T) int {
 	return slices.IndexFunc(l.mapped, func(memory []byte) bool { return unsafe.Pointer(&memory[0]) == start })
 }
 
-// Free gives back the memory of a list.
+// Free returns the memory of a list to the operating system, and the list must not be used afterwards. It does nothing
+// for a list on the heap.
 func Free[T Item](l *Lists, list []T) {
 	if at := find(l, list); at >= 0 {
 		_ = unix.Munmap(l.mapped[at]) // it fails only for memory that is not mapped

@@ -6,12 +6,15 @@
 //   - source: one Prometheus server, or another remote-write sender.
 //   - current source: the source whose samples are stored. The other sources of its group are standbys.
 //   - path: one remote_write entry of a server that has an entry for each node. Each path is a separate source.
+//   - server: the sender behind a source. All paths of one Prometheus have the same server (fsm.ServerOf).
 //   - spare path: a path other than the one in use for its server. Its requests are only buffered.
 //   - switchover: a change of the current source. It begins the group's next epoch.
 //   - backfill: writing the new current source's buffered requests to the log after a switchover.
 //   - batch: an entry of the Raft log (the log) with samples.
 //   - fill: a standby's sample that is stored because the current source has none for that time (a hole).
 //   - table: what package fill knows about each series of a group, to decide on fills.
+//   - job: a request to package recent for the batches of one group, which it passes to the job's callbacks.
+//   - Facts: the inputs for a table other than the log, such as the current source and the group's present time.
 //   - postponed sample: a stale marker or `up` = 0 of the current source that waits for a standby's scrape, which may
 //     replace it.
 //   - margin: the last minutes of the log, which are kept for switchovers (the setting standby.margin).
@@ -65,7 +68,9 @@ func StartOf(g *fsm.Group, marginStart uint64) uint64 {
 	return marginStart
 }
 
-// FactsOf returns the facts that the replicated state has. The caller adds Clock, Guard and Delay.
+// FactsOf returns the facts that the replicated state has. Takeover and TookOver are the epoch and the time at which
+// the current server took over from another server; later changes of path do not count. Newest is the newest sample
+// time that was accepted or filled. The caller adds Clock, Guard and Delay.
 func FactsOf(g *fsm.Group) Facts {
 	return Facts{
 		Current: g.Current, Epoch: g.Epoch, Takeover: min(g.Epoch, g.Takeover().Epoch),
@@ -116,6 +121,8 @@ func (b *Builder) Begin(f Facts, since int64) {
 	b.setFacts(f)
 }
 
+// setFacts stores f, and gives the table its settings: how far the sources' clocks may differ (Guard), and how long a
+// source takes to send a sample (Delay).
 func (b *Builder) setFacts(f Facts) {
 	b.Facts = f
 	b.Table.Guard = f.Guard

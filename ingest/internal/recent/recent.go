@@ -174,6 +174,7 @@ type cursor struct {
 	err         error
 }
 
+// open returns a cursor over the batches from index from up to the last applied entry. The caller closes its reader.
 func (r *Reader) open(from uint64) *cursor {
 	return &cursor{reader: r.log.Reader(from), state: r.state, from: from, limit: r.state.Applied()}
 }

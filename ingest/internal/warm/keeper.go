@@ -15,6 +15,8 @@
 //   - pair: a group that has a standby and has fills enabled.
 //   - fill: a standby's sample that is stored because the current source has none for that time (a hole).
 //   - table: what package fill knows about each series of a group, to decide on fills.
+//   - step: one read of up to stepEntries log entries into the tables. A table's Next is the index at which it
+//     continues.
 //   - margin: the last minutes of the log, which are kept for switchovers (the setting standby.margin).
 //   - to age a table: to make it forget the series that no source has sent for a while.
 //   - floor: the log index below which entries may be deleted.
@@ -198,12 +200,15 @@ func (k *Keeper) review(o *Options, applied uint64) {
 	}
 }
 
+// drop frees a group's table. If the group is still chosen, review creates a new one.
 func (k *Keeper) drop(id fsm.GroupID) {
 	k.tables[id].Close()
 	delete(k.tables, id)
 }
 
-// factsOf returns the facts that a new leader would assume before any source has sent it a request.
+// factsOf returns the inputs for a group's table other than the log, as a new leader would assume them before any
+// source has sent it a request. A follower does not observe the sources, so the present time is its own clock or the
+// newest accepted sample, whichever is later, and a source's delay in sending follows from the configured timeout.
 func (k *Keeper) factsOf(id fsm.GroupID, o *Options) rebuild.Facts {
 	state, _ := k.deps.State.Group(id)
 	facts := rebuild.FactsOf(&state)
