@@ -42,6 +42,7 @@ var outcomeNames = [outcomes]string{
 	FillsOff: "fills_off", Pinned: "pinned", TableFull: "table_full", TooOld: "too_old", NotJudged: "not_judged",
 }
 
+// String returns the name of the outcome in the status and the metrics.
 func (o Outcome) String() string { return outcomeNames[o] }
 
 // IsWithheld reports whether the outcome is a reason to withhold a sample. A withheld sample is missing from the log,
@@ -74,10 +75,10 @@ func (t *Tally) Begin(samples uint64) {
 	}
 }
 
-// Add counts samples.
+// Add records that this many of the request's samples have the outcome o.
 func (t *Tally) Add(o Outcome, samples uint64) { t.counts[o].Add(uint32(samples)) }
 
-// Has reports whether any sample has an outcome.
+// Has reports whether any sample of the request has the outcome o.
 func (t *Tally) Has(o Outcome) bool { return t.counts[o].Load() > 0 }
 
 // AddStoredApart counts samples that were stored in a backfill or out of order, rather than as fills of the current

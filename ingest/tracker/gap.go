@@ -15,10 +15,13 @@ type gapWait struct {
 	since time.Time
 }
 
-// BeginsAfterGap reports whether a live request begins more than its source's silence timeout after the group's newest
-// accepted sample. isGuess is true if the result depends on the source's interval, which this leader has not observed
-// for long enough. The source has then lost samples, as after a restart, and a standby may have them. A round is the
-// time in which a source scrapes each target once.
+// BeginsAfterGap reports whether a request of the current source begins more than the source's silence timeout after
+// the group's newest accepted sample. The source has then lost samples, as after a restart, and a standby may have
+// them. A pause of about one round, the time in which a source scrapes each target once, is never a gap, and neither is
+// a request whose timestamps are too far ahead to be believed.
+//
+// isGuess is true if the result depends on the source's usual request interval, which this leader has not observed for
+// long enough, and the group may have a standby to switch to.
 func (s *Source) BeginsAfterGap(c wire.Counts) (is, isGuess bool) {
 	g := s.group
 	accepted := g.deps.State.NewestAccepted(g.id)
@@ -42,15 +45,17 @@ func (s *Source) BeginsAfterGap(c wire.Counts) (is, isGuess bool) {
 	return gap > cmp.Or(s.timeoutBefore, s.silenceTimeout()).Milliseconds(), s.pace.isNew() && len(g.possibleStandbys(g.state())) > 0
 }
 
+// state returns a copy of the group from the replicated state, or a zero value if the state does not have it.
 func (g *group) state() *fsm.Group {
 	state, _ := g.deps.State.Group(g.id)
 	return &state
 }
 
-// DecideAtGap applies the switchover rule to a live request for which BeginsAfterGap is true. until is the time of the
-// request's oldest sample. If no switchover is due, mustWait reports whether the request must wait for a standby, which
-// it does for at most the failover timeout. The standbys in unproven are treated as if they had not sent yet. oldest is
-// as in DecideSwitchover.
+// DecideAtGap decides whether a standby should take over, because a request of the current source begins after a gap in
+// its samples (see BeginsAfterGap). until is the time of the request's oldest sample. If no switchover is due, mustWait
+// reports whether the request must wait for a standby that may still send the missing samples, which it does for at
+// most the failover timeout. The standbys in unproven are treated as if they had not sent yet. oldest returns when the
+// oldest request that is buffered for a standby arrived.
 func (t *Tracker) DecideAtGap(
 	id fsm.GroupID, until int64, unproven []string, oldest func(source string) (arrived int64, ok bool),
 ) (change fsm.Switchover, due, mustWait bool) {

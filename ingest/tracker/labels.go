@@ -105,8 +105,8 @@ func (s *labelSurvey) note(common []wire.Label, sender string) {
 	}
 }
 
-// note records a value of the label, up to labelValuesMax different ones, and whether the same sender was recorded with
-// another value before.
+// note records a value that a request had for a possible external label, up to labelValuesMax different values. It sets
+// variesInSender if the same sender was recorded with another value before, which suggests a target label instead.
 func (c *candidate) note(value, sender string) {
 	if i := slices.Index(c.senders, sender); i >= 0 && c.values[i] != value {
 		c.variesInSender = true

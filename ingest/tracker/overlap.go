@@ -49,8 +49,9 @@ func (s *Source) needsOverlap() bool {
 	return s.overlap.with != current || !s.overlap.isShared
 }
 
-// mayBeUnrelated reports whether it is worth decoding each request of a standby to look for a shared target. It is not
-// if neither source has targets: two rule evaluators would be decoded indefinitely. The caller holds mu.
+// mayBeUnrelated reports whether it is worth decoding each request of a standby, to look for a target that the current
+// source (group.uncompared) also scrapes. A standby without such a target is not a replica, and is reported. It is not
+// worth it if neither source has sent a scrape: two rule evaluators would be decoded indefinitely. The caller holds mu.
 func (s *Source) mayBeUnrelated() bool {
 	if !s.needsOverlap() {
 		return false

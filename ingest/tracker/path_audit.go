@@ -188,7 +188,8 @@ func (g *group) spreadOf(names []string, now time.Time) float64 {
 
 // beginAudit starts an audit, which counts the samples that each of a server's paths (remote_write entries) sends for
 // the same period. The period is one scrape interval, within limits. It is slightly in the future by the server's own
-// sample times, so that no path has sent samples of it yet.
+// sample times, so that no path has sent samples of it yet. a.behind is how far those times are behind the group's
+// present time, in milliseconds. The audit ends auditGrace after the period, when the last samples should have arrived.
 func (g *group) beginAudit(names []string, now time.Time) *audit {
 	length := min(max(g.round(), 3*sendDeadline), presumedInterval)
 	a := &audit{

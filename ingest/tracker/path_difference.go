@@ -47,8 +47,8 @@ func (t *Tracker) PathDifferences() (list []PathDifference) {
 	return list
 }
 
-// hasMoreThan reports whether p has sent clearly more samples of the audited period than other, beyond
-// samplesTolerance.
+// hasMoreThan reports whether p has sent clearly more samples than other, beyond samplesTolerance. Both are
+// remote_write entries of one server, whose samples were counted for the same period and should be equal.
 func (p *auditedPath) hasMoreThan(other *auditedPath) bool {
 	return float64(p.samples-other.samples) > samplesTolerance*float64(p.samples)
 }
@@ -119,8 +119,9 @@ func (g *group) comparePaths(paths []*auditedPath) *PathDifference {
 	return d
 }
 
-// roundOf returns the scrape interval of a server. If two servers write to one path, the group's measured interval is
-// meaningless, and it returns presumedInterval.
+// roundOf returns the scrape interval of the server whose remote_write entries (paths) are being compared. If two
+// servers that scrape the same targets write to one path, their scrapes alternate, and the group's measured interval is
+// too short. It then returns presumedInterval.
 func (g *group) roundOf(paths []*auditedPath) time.Duration {
 	for _, p := range paths {
 		watched := &g.sources[p.name].servers

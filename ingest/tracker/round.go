@@ -17,9 +17,10 @@ func (g *group) round() time.Duration { return cmp.Or(g.knownRound, g.seriesRoun
 // length.
 const sparseSpacing = 2500 * time.Millisecond
 
-// leastInterval returns a lower bound for the usual request interval of the group's sources, or 0 if none is needed.
-// With long rounds and few targets, past pauses say little about the pauses after some pods are deleted. The bound
-// keeps such a pause from counting as silence, which would cause a switchover. A round is the scrape interval.
+// leastInterval returns a lower bound for the usual request interval of the group's sources, or 0 if none is needed. A
+// source counts as silent, and may be replaced, after a multiple of that interval. With a long scrape interval
+// (knownRound) and few targets, deleting some pods can leave a pause of up to a whole scrape interval, which is longer
+// than any pause so far. The bound keeps such a pause from counting as silence.
 func (g *group) leastInterval() time.Duration {
 	if slow := g.slowInterval(); slow > 0 {
 		return slow

@@ -72,8 +72,9 @@ func (g *group) hasBusySource() bool {
 	return false
 }
 
-// estimateTargets estimates the source's number of targets. The watched targets are those with the smallest hashes, so
-// the largest watched hash shows how dense all hashes are.
+// estimateTargets estimates the source's number of targets. s.targets has only the watchedTargets targets with the
+// smallest hashes, in ascending order, so a shorter list is complete. Otherwise the largest of these hashes gives their
+// mean distance. Hashes are uniform, so the range of uint64 divided by that distance is the number of targets.
 func (s *servers) estimateTargets() int {
 	if len(s.targets) < watchedTargets {
 		return len(s.targets)

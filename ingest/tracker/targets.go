@@ -43,7 +43,7 @@ func (g *group) compareTargets(state *fsm.Group, standby string) (c TargetCompar
 	return TargetComparison{LacksTargets: last.Reason == fsm.ReasonPartial && fsm.ServerOf(last.From) == fsm.ServerOf(standby)}, false
 }
 
-// Policy returns the policy of a group.
+// Policy returns the operator's settings for a group's switchovers and fills.
 func (t *Tracker) Policy(id fsm.GroupID) fsm.Policy { return t.policy(id) }
 
 // SilenceTimeout returns how long the current source of a group may send nothing before it counts as silent.
