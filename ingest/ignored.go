@@ -47,7 +47,9 @@ func (o *Options) whyHeaderIsIgnored(name string) string {
 	return ""
 }
 
-// whyParameterIsIgnored is whyHeaderIsIgnored for a URL parameter.
+// whyParameterIsIgnored returns the Ignored.Reason for a URL parameter that the sender probably expects to have an
+// effect: one that a storage would obey, or an unknown one that looks like highlander's own. It returns "" for a
+// parameter that highlander obeys, and for any other.
 func whyParameterIsIgnored(name string) string {
 	switch name {
 	case paramGroup, paramSource, paramWeight, paramPath:

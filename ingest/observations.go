@@ -90,7 +90,8 @@ func (h *Handler) Fills() []FillStatus {
 	return nil
 }
 
-// CutOff counts the samples that a group's switchovers have dropped, although their source may not be a replica.
+// CutOff counts the old samples of a group that were dropped although their source may not be a replica. Either a
+// switchover has cut them off, or they were a standby's old backlog, which was withheld.
 type CutOff = merge.CutOff
 
 // RecentlyCutOff returns, by group, the samples that were dropped without evidence that another source had delivered

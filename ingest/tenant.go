@@ -16,6 +16,8 @@ const (
 	headerProject = "Projectid"
 )
 
+// isAccountOrProject reports whether header, in canonical form, is AccountID or ProjectID: the two HTTP headers that
+// together name a tenant of VictoriaMetrics.
 func isAccountOrProject(header string) bool {
 	return header == headerAccount || header == headerProject
 }
@@ -67,10 +69,14 @@ func readTenantHeader(r *http.Request, listed string, state route.TenantState) (
 	return tenant, listed, err
 }
 
-// readAccountAndProject is readTenantHeader for AccountID or ProjectID. The tenant is normally named ACCOUNT:PROJECT.
-// But if the listed header's value alone gives the storage the same pair that the sender sent, that value is the name.
-// So tenants keep the names that they had before route.HeaderPair existed. state is used to look up the headers in
-// which the storage already gets that tenant.
+// readAccountAndProject returns the tenant that VictoriaMetrics' AccountID and ProjectID headers name, if any, and the
+// header in which the destinations will get it. listed is the one of the two that is configured as a tenant header.
+//
+// The tenant is normally named ACCOUNT:PROJECT, and route.HeaderPair stands for both headers. But if the listed
+// header's value alone gives the storage the same pair that the sender sent, that value is the name, as it was in
+// earlier releases. That is so if the other half is 0 and the storage does not get the other header, or if both halves
+// are equal and the storage gets the tenant in both headers. state knows the headers in which the storage gets a
+// tenant.
 func readAccountAndProject(r *http.Request, listed string, state route.TenantState) (tenant, header string, err error) {
 	account, accountErr := readParameterOrHeader(r, "", headerAccount)
 	project, projectErr := readParameterOrHeader(r, "", headerProject)
