@@ -34,7 +34,9 @@ func (c *confirmations) record(id raft.ServerID, next confirmation) {
 	}
 }
 
-// byMajority returns the latest time at which a majority of the voters is known to have followed self in a term, or the zero time.
+// byMajority returns the latest time at which a majority of the voters is known to have followed self in a term, or the
+// zero time. Each voter contributes the time of the last AppendEntries RPC that it accepted in that term, and self
+// contributes now. The lower median is then the latest time that a majority has reached.
 func (c *confirmations) byMajority(servers []raft.Server, self raft.ServerID, term uint64, now time.Time) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -73,7 +75,8 @@ func (t *raftTransport) sendAppend(
 
 // Lease returns nil if a majority has confirmed this leadership recently. In that case no other leader has been
 // elected, unless this node has just transferred its leadership. If the node has peers and its process was suspended
-// for a while, Lease returns an error.
+// for a while, Lease returns an error. "Recently" is within HeartbeatTimeout. l.verified caches the time of the last
+// confirmation, and is recomputed from the followers' responses only when it is too old.
 func (l *Leadership) Lease() error {
 	if l == nil {
 		return ErrNotLeader

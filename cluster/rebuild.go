@@ -28,7 +28,8 @@ func PeekIdentity(dir string) (Identity, error) {
 	return decodeIdentity(text)
 }
 
-// PeekSnapshotMeta is like PeekSnapshot, but returns all of the snapshot's metadata.
+// PeekSnapshotMeta returns the metadata and the state of the newest intact snapshot in a data directory, or zero values
+// if there is none. It writes nothing. Any error wraps ErrVersion.
 func PeekSnapshotMeta(dir string) (meta raft.SnapshotMeta, state []byte, err error) {
 	return raftstore.PeekSnapshotMeta(dir)
 }

@@ -31,9 +31,9 @@ func CheckIdentityVersion(dir string) error {
 	return nil
 }
 
-// isDamagedIdentity reports whether the file is in the current format, and only its version number is corrupted. It
-// checks whether the checksum matches once the current version is put back. Such a file must not be mistaken for one
-// from a later release.
+// isDamagedIdentity reports whether text, the content of the identity file, is in the current format, and only its
+// version number is corrupted. It checks whether the checksum matches once the current version is put back. Such a file
+// must not be mistaken for one from a later release.
 func isDamagedIdentity(text []byte) bool {
 	var record identityRecord
 	err := json.Unmarshal(text, &record)

@@ -57,7 +57,8 @@ func (i *instance) transferLeadership(ctx context.Context, to *member) error {
 	return fmt.Errorf("transfer leadership: %w", err)
 }
 
-// startTransfer lets Raft choose the voter with the most entries if to is nil.
+// startTransfer asks Raft to transfer the leadership to a voter, and returns without waiting. If to is nil, Raft
+// chooses the voter with the most entries.
 func (i *instance) startTransfer(to *member) raft.Future {
 	if to == nil {
 		return i.raft.LeadershipTransfer()

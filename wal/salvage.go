@@ -16,7 +16,9 @@ import (
 // and no node may be using the directory.
 //
 // first and last are the bounds that the log is known to have had, or 0. Entries missing after the last intact one are
-// detected only if the log was closed after they were written.
+// detected only if the log was closed after they were written. The end mark (found.mark) is the last index that the log
+// has recorded on closing, or on beginning a segment. It counts only if no later segment exists. found.live has the
+// segments that were not deleted, and base is a segment's first index.
 func Salvage(dir string, fn func(Entry) error) (first, last uint64, err error) {
 	found, err := surveyLeniently(dir)
 	if err != nil {
@@ -46,8 +48,8 @@ func Salvage(dir string, fn func(Entry) error) (first, last uint64, err error) {
 	return first, last, nil
 }
 
-// surveyLeniently is surveyDir for a directory in which any file may be damaged or missing. It lists the segments that
-// it can find. If the file "first", which says where the log begins, is unusable, it assumes that nothing was deleted.
+// surveyLeniently lists the segments of a log directory in which any file may be damaged or missing, and reads the
+// log's bounds. If the file "first", which says where the log begins, is unusable, it assumes that nothing was deleted.
 // An unknown format or missing permissions are still errors, because they are not damage.
 func surveyLeniently(dir string) (survey, error) {
 	first, err := openBounds(osFS{}, dir, os.O_RDONLY)

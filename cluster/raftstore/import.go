@@ -55,9 +55,10 @@ func PeekSnapshot(dir string) (index uint64, state []byte, err error) {
 	return meta.Index, state, err
 }
 
-// PeekSnapshotMeta is like PeekSnapshot, but returns all of the snapshot's metadata. It reads the files of Raft's
-// snapshot store directly, newest first. It skips a snapshot that cannot be read, whose checksum is wrong, or whose
-// meta.json differs from the copy at the start of its state file.
+// PeekSnapshotMeta returns the metadata and the state of the newest intact snapshot in a data directory, or zero values
+// if there is none. It reads the files of Raft's snapshot store directly, and writes nothing. It skips a snapshot that
+// cannot be read, whose checksum is wrong, or whose meta.json differs from the copy at the start of its state file. Any
+// error wraps ErrVersion.
 func PeekSnapshotMeta(dir string) (_ raft.SnapshotMeta, state []byte, err error) {
 	files := &snapshotDir{path: filepath.Join(dir, SnapshotsDir)}
 	all := files.listSnapshots()

@@ -17,6 +17,7 @@ const oldMagic = "HLDR"
 var ErrOldPeer = errors.New("another node runs highlander 0.1.0 (79c27bd), which cannot be upgraded node by node: " +
 	"stop all nodes first, then start the new version on all of them, with their data directories")
 
+// beginsWithOldMagic reads the first bytes from r, and reports whether they begin a handshake message of release 0.1.0.
 func beginsWithOldMagic(r io.Reader) bool {
 	magic := make([]byte, len(oldMagic))
 	_, err := io.ReadFull(r, magic)
