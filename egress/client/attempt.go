@@ -81,7 +81,9 @@ func (t *attempt) followRedirects() Answer {
 	}
 }
 
-// exchange sends the request to one URL. If the answer is a redirect, it returns its target as well.
+// exchange sends the request to one URL, and classifies the response. If that is a redirect, it returns the target as
+// well. A response whose body cannot be read to the end counts as a broken connection if the text could change its
+// meaning. If a forward proxy may have produced the error, the answer's text names the proxy.
 func (t *attempt) exchange(way *route, target *url.URL) (a Answer, redirect *url.URL) {
 	req := t.newRequest(way.header, target)
 	resp, err := way.http.Do(req)

@@ -19,7 +19,9 @@ func newDialer(timeout time.Duration, s *segments) *net.Dialer {
 	return &net.Dialer{Timeout: timeout, Control: s.prepare, KeepAliveConfig: probes}
 }
 
-// dial opens a connection, and reports it to the watch of the attempt that asked for it.
+// dial opens a connection that counts its bytes, and that is reset if it is closed in the middle of a request. It
+// reports the connection to the watch of the attempt that asked for it, which ends the attempt if the connection
+// stalls.
 func (o Options) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	var began atomic.Pointer[time.Time] // without the look-up of the name, which says nothing about the distance
 	begin := func(_, _ string) { began.Store(new(time.Now())) }
@@ -53,12 +55,15 @@ type conn struct {
 	unfinished    atomic.Int32  // attempts that have used the connection and have no response
 }
 
+// Read reads from the connection and counts the bytes, so that progress can tell a slow peer from a dead one.
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	c.read.Add(uint64(n))
 	return n, err
 }
 
+// Write writes to the connection. It counts the bytes and the pending calls, which progress uses where the kernel does
+// not report acknowledgements.
 func (c *conn) Write(p []byte) (int, error) {
 	c.writing.Add(1)
 	defer c.writing.Add(-1)
@@ -77,7 +82,8 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// reset closes the connection and discards what has not been sent.
+// reset closes the connection and discards what has not been sent. The peer gets a TCP reset, because dial has set the
+// linger time to zero.
 func (c *conn) reset() {
 	c.isClosed.Store(true)
 	_ = c.Conn.Close()
@@ -100,7 +106,7 @@ func (c *conn) progress() (moved uint64, isSending bool) {
 	return acknowledged + c.read.Load(), isSending
 }
 
-// hasLostPackets reports whether segments were sent again since the last call.
+// hasLostPackets reports whether the kernel has retransmitted TCP segments since the last call.
 func (c *conn) hasLostPackets() bool {
 	n := readRetransmitted(c.Conn)
 	return c.retransmitted.Swap(n) < n

@@ -29,6 +29,7 @@ type line struct {
 	conn      *conn // the connection of its last request; nil before the first
 }
 
+// isOpen reports whether the transport has a connection that has not been closed, so that a request need not connect.
 func (l *line) isOpen() bool { return l.conn != nil && !l.conn.isClosed.Load() }
 
 // pool chooses the connection for each request, and replaces connections as they age. It closes a working connection
@@ -46,8 +47,10 @@ type pool struct {
 	connectTook time.Duration // how long the last connection took to open
 }
 
-// isConnectingCheap reports whether new connections are cheap. It uses the time to connect rather than the response
-// time, because a slow storage is just the one that gets more servers. The caller holds the lock.
+// isConnectingCheap reports whether new connections are cheap: the bandwidth is not limited (isMetered), and a
+// connection has recently opened within nearConnect. Connections are then replaced often, so that new servers behind a
+// load balancer get requests. It ignores the response time, because a storage gets more servers precisely when it
+// responds slowly. The caller holds the lock.
 func (p *pool) isConnectingCheap() bool { return !p.isMetered && time.Since(p.near) < farAgeMax }
 
 // isOld reports whether a line, which is a transport with one connection, should be replaced now. Replacing connections

@@ -113,6 +113,7 @@ type lineBody struct {
 	free func()
 }
 
+// Close closes the response body, and returns its connection to the pool for the next request.
 func (b lineBody) Close() error {
 	defer b.free()
 	return b.ReadCloser.Close()

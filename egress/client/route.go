@@ -66,6 +66,7 @@ func (r *route) close() {
 	}
 }
 
+// closeIdle closes a transport's idle connections, if the transport supports that.
 func closeIdle(t http.RoundTripper) { (&http.Client{Transport: t}).CloseIdleConnections() }
 
 // withoutCredentials returns the options for following a redirect to another host. Any header may contain a secret, so

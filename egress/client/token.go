@@ -44,6 +44,7 @@ func newTokens(o Options, next http.RoundTripper) *tokens {
 	return &tokens{open: open, next: open()}
 }
 
+// current returns the transport that holds the cached OAuth 2.0 token.
 func (t *tokens) current() http.RoundTripper {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -84,6 +84,8 @@ func (w *watch) recordDialed(c *conn) {
 	}
 }
 
+// recordHandshake records whether the TLS handshake has failed, so that its error is not mistaken for a proxy's refusal
+// to open a tunnel.
 func (w *watch) recordHandshake(_ tls.ConnectionState, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -103,6 +105,8 @@ func (w *watch) recordConn(info httptrace.GotConnInfo) {
 	w.exchange = exchange{conn: address.conn, hasBegun: true, movedAt: time.Now()}
 }
 
+// recordWritten records that net/http has finished writing the request. Once the peer has acknowledged all of it,
+// silence no longer counts as a stalled upload.
 func (w *watch) recordWritten(httptrace.WroteRequestInfo) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
