@@ -9,7 +9,8 @@ type Debts struct {
 	parts []fsm.OvertakenPart
 }
 
-// NewDebts returns the debts of a destination at its present cursors.
+// NewDebts returns a view of a destination's present cursors that tells which of its lanes still have to deliver a
+// batch.
 func NewDebts(d *fsm.Destination) Debts { return Debts{d, d.Overtaken()} }
 
 // LanesOwing returns the lanes that still have to deliver an accepted batch: at most one regular lane, plus the replay

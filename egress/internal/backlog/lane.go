@@ -31,15 +31,16 @@ type Lane struct {
 	key         string
 }
 
-// CommonLane returns the lane of a destination's own cursor.
+// CommonLane returns the lane of a destination's main cursor, which delivers the live samples.
 func CommonLane(destination string) Lane { return Lane{Destination: destination} }
 
-// TenantLane returns the lane of a tenant, which need not have a cursor.
+// TenantLane returns the isolated lane of a tenant. It only names the lane, which need not exist in the state.
 func TenantLane(destination, tenant string) Lane {
 	return Lane{Destination: destination, Purpose: OfTenant, Group: fsm.GroupID{Tenant: tenant}, key: tenant}
 }
 
-// GroupLane returns the lane of a group, which need not have a cursor. fits is false if the state cannot store it.
+// GroupLane returns the isolated lane of a group. It only names the lane, which need not exist in the state. fits is
+// false if the state cannot store the lane's key, so that the group cannot get a lane.
 func GroupLane(destination string, id fsm.GroupID) (lane Lane, fits bool) {
 	key, fits := fsm.GroupLane(id)
 	return Lane{Destination: destination, Purpose: OfGroup, Group: id, key: key}, fits
@@ -156,7 +157,8 @@ func (l Lane) IsAwaitedBy(id fsm.GroupID, isOneDatabase bool) bool {
 	}
 }
 
-// Replay returns the lane's replay. For any other lane it returns the zero value, which carries every batch.
+// Replay returns the description of the running replay if this is a replay's lane: its range, and the batches that it
+// omits. For any other lane it returns the zero value, which omits no batch.
 func (l Lane) Replay(state *fsm.FSM) fsm.Replay {
 	if l.Purpose != Replay {
 		return fsm.Replay{}

@@ -29,7 +29,9 @@ func (r *Reader) readLate(entry []byte) error {
 	return nil
 }
 
-// IsInBacklogs reports whether the entry is an accepted batch of the reader's lane, or any accepted late batch.
+// IsInBacklogs reports whether the entry is a batch that some lane has to deliver: an accepted batch of the reader's
+// lane, or an accepted late batch, even one that is meant for another lane. With a reader of the zero Lane, that is
+// every accepted batch.
 func (b *Batch) IsInBacklogs() bool { return b.Kind == Accepted || b.Kind == LateOfOthers }
 
 // IsReplayedBy reports whether a destination's replay sends the batch, assuming that the batch is within the replay's

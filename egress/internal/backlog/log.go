@@ -18,6 +18,9 @@
 //     batches that it has not taken.
 //   - key: the name of a lane in the replicated state. fsm.Destination.Tenants has the cursors of all lanes but the
 //     common one under these keys, and fsm calls such lanes "apart".
+//   - carry: a lane carries the batches that it is responsible for, such as those of its tenant.
+//   - pass: a cursor passes an entry when it moves beyond the entry's index.
+//   - survey: an in-memory summary of a backlog's sample times, in periods of a few seconds.
 package backlog
 
 import (
@@ -95,7 +98,7 @@ type Reader struct {
 	isUnread bool
 }
 
-// Open returns a reader that starts at index after+1. The caller must close it.
+// Open returns a reader for a lane that starts at index after+1. The caller must close it.
 func (l Log) Open(lane Lane, after uint64) *Reader {
 	return &Reader{lane: lane, entries: l.Entries.Reader(after + 1), state: l.State, at: after, replay: lane.Replay(l.State)}
 }

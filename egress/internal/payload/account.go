@@ -46,6 +46,7 @@ func (t *Tally) Add(o Tally) {
 	}
 }
 
+// total returns the number of samples that were delivered or dropped.
 func (t *Tally) total() uint64 {
 	n := t.Delivered
 	for _, dropped := range t.Dropped {
@@ -109,6 +110,7 @@ func (a *Account) Outcomes() uint64 {
 	return n
 }
 
+// count records the outcome of some of the account's samples: delivered ones, and ones that were dropped for reason.
 func (a *Account) count(delivered, dropped uint64, reason string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -124,7 +126,8 @@ func (a *Account) DropUnsendable(samples uint64, err error) {
 	a.Tally.Drop(DroppedUnsendable, samples)
 }
 
-// MakeLetters turns all samples of the piece into letters of its account, one for each job.
+// MakeLetters marks all samples of the piece as refused with answer. It adds them to the piece's account as pending
+// dead letters, one for each job, which are stored before the cursor passes the account.
 func (c *Contents) MakeLetters(answer client.Answer) {
 	for _, list := range c.Jobs() {
 		l := Letter{c.takeSeries(list, false), c.body.Protocol, strings.Clone(list[0].Job), answer}

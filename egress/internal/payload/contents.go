@@ -39,7 +39,8 @@ func (s Series) IsFloat() bool { return s.floats > 0 && s.floats == s.Samples }
 // IsHistogram reports whether the series has samples, and only native histograms.
 func (s Series) IsHistogram() bool { return s.floats == 0 && s.Samples > 0 }
 
-// scanBody finds the series of a decoded body that ingest has checked.
+// scanBody finds the series of a decompressed body, and stores their positions and counts in into. The body must have
+// been validated when it was received, because a remote write 1.0 body is only indexed here.
 func scanBody(into *wire.Request, raw []byte, protocol wire.Protocol) error {
 	into.MaxStored = wire.Unbounded
 	if protocol == wire.V1 {
@@ -127,7 +128,8 @@ func (c *Contents) Jobs() [][]Series {
 // first to the last. They serve as probes that represent the whole piece.
 func (c *Contents) Spread(n int) []Series { return c.SpreadUpTo(n, math.MaxInt64) }
 
-// SpreadUpTo is like Spread, but considers only series that have a sample at or before at.
+// SpreadUpTo returns up to n of the series that have a sample at or before at: the one with the newest sample, and
+// others evenly spaced from the first to the last. They serve as probes that represent the piece up to that time.
 func (c *Contents) SpreadUpTo(n int, at int64) []Series {
 	list := slices.DeleteFunc(slices.Clone(c.Series), func(s Series) bool { return s.Samples == 0 || s.Oldest > at })
 	if len(list) <= n {
@@ -163,7 +165,7 @@ func (c *Contents) Random(random *chance.Source, n int) (chosen []Series) {
 	return chosen
 }
 
-// take returns a new piece with a part of the contents.
+// take returns a new piece of the same account, whose compressed body has only the data that sel selects.
 func (c *Contents) take(sel wire.Selection) Piece {
 	p := c.Piece
 	raw, counts := c.body.Select(nil, sel)
@@ -216,6 +218,7 @@ func (c *Contents) Identity(s Series) uint64 {
 	return c.body.SeriesHash(int(s.records[0]), wire.Labels{})
 }
 
+// withoutExtras returns a selection of all samples, without exemplars and metadata.
 func withoutExtras() wire.Selection {
 	sel := wire.Everything()
 	sel.WithoutExemplars, sel.WithoutMetadata = true, true

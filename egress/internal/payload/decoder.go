@@ -103,7 +103,9 @@ type cut struct {
 	reason string
 }
 
-// cutsFor lists what must be taken out of a batch, as far as its header tells.
+// cutsFor lists the kinds of data that must be removed from a batch, as far as its header tells: what the configuration
+// disables, histograms with custom buckets if the batch is converted to remote write 1.0, and samples older than
+// sample_age_limit. Each entry selects what is kept, and has the reason for which the removed samples count as dropped.
 func (d *Decoder) cutsFor(b *backlog.Batch) (cuts []cut) {
 	without := func(reason string, change func(*wire.Selection)) {
 		cuts = append(cuts, cut{wire.Everything(), reason})
@@ -222,7 +224,8 @@ func (d *Decoder) Compress(b *backlog.Batch) wire.Part {
 	return wire.Part{Body: slices.Clone(d.spare), Counts: d.body.Counts}
 }
 
-// Hashes lists the series of the decoded batch. The list is not nil.
+// Hashes returns the hashes of the decoded batch's series. The list is never nil, because nil means that the series of
+// a piece are not known.
 func (d *Decoder) Hashes() []uint64 {
 	list := make([]uint64, len(d.body.Series))
 	for i := range list {

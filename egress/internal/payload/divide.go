@@ -20,7 +20,9 @@ type Inspection struct {
 
 // Inspect decodes the pieces, and removes damaged ones: pieces are joined unread, so damage may show only now. The
 // result has the facts that headers do not tell, such as whether a series has several samples. They determine how the
-// request can be divided.
+// request can be divided. In the result, Newest is the piece with the newest sample, and Longest is the float series
+// with the most samples. sharesSeries says that two pieces have the same series, and histograms has the series with a
+// native histogram.
 func (r *Request) Inspect() *Inspection {
 	in, hasRepeats := &Inspection{Request: r, histograms: map[uint64]bool{}}, false
 	var good []Piece
@@ -163,10 +165,10 @@ func (in *Inspection) ByKind() Division {
 	})}
 }
 
-// ByJob divides a single piece between its jobs, into at most n.
+// ByJob divides a request with a single piece into at most n requests, keeping the series of each job together.
 func (in *Inspection) ByJob(n int) Division { return in.byLists(joinChunks(in.Newest.Jobs(), n)) }
 
-// BySeries divides a single piece into at most n.
+// BySeries divides a request with a single piece into at most n requests with about equally many series.
 func (in *Inspection) BySeries(n int) Division { return in.byLists(chunks(in.Newest.Series, n)) }
 
 // byLists divides a request with a single piece into one request for each list of series. The first one also gets the

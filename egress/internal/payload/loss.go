@@ -69,8 +69,10 @@ func (a *Account) Lost() (p fsm.Period, cause string) {
 	return p, cause
 }
 
-// LostOfLate is like Lost for a late batch. Late batches never become dead letters, so any refusal leaves their period
-// missing. The log holds such samples like those that are too old, and a replay closes their gap in the same way.
+// LostOfLate returns the period for which a late batch's samples did not reach the destination, and the main reason.
+// cause is empty if at most some series are missing. Late batches never become dead letters, so a refusal for any
+// reason leaves their period missing, and is reported as too old. The log holds such samples like those that are too
+// old, and a replay closes their gap in the same way.
 func (a *Account) LostOfLate() (p fsm.Period, cause string) {
 	refused := a.Tally.Dropped[DroppedRefused]
 	if refused > 0 && refused+a.Tally.Dropped[fsm.DroppedTooOld] > a.Tally.Delivered {

@@ -49,7 +49,8 @@ func (s *sentMetadata) removeRepeats(b *backlog.Batch, raw []byte) []byte {
 	return append(kept, raw...)
 }
 
-// carrierOf returns the index of the batch that carries an entry. If no batch does yet, candidate becomes the carrier.
+// carrierOf returns the log index of the batch that sends a metadata entry in the current minute; all other batches
+// omit it. entry is the entry's hash. If no batch sends it yet, the batch with the index candidate does.
 func (s *sentMetadata) carrierOf(entry, candidate uint64) uint64 {
 	if carrier, isKnown := s.carriers[entry]; isKnown {
 		return carrier

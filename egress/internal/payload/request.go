@@ -24,6 +24,12 @@
 //   - hold: a range of the log that is kept for a replay, because the destination refused its samples as too old.
 //   - gap: a period for which a group's samples are missing.
 //   - extras: exemplars and metadata.
+//   - selection: a wire.Selection, which describes the series, times and kinds of data to keep from a body.
+//   - record: one occurrence of a series in a body, which may contain the same series several times.
+//   - header: the counts and sample times that are stored beside a body, and can be read without decoding it.
+//   - inspection: a request whose pieces were decoded, to find out how it can be divided; a division is the resulting
+//     parts.
+//   - left: an account is left to an isolated lane if the common cursor passes it, and that lane has to deliver it.
 package payload
 
 import (
@@ -123,7 +129,8 @@ type Shape struct {
 	Series, Jobs int  // of a single piece
 }
 
-// Shape returns what the headers of the pieces tell.
+// Shape describes the request as far as the headers of its pieces tell, without decoding them: its size, whether it has
+// only one group, and whether any piece has extras, is regrouped or may be a repeat. Inspect fills in the other fields.
 func (r *Request) Shape() Shape {
 	c := r.Counts()
 	s := Shape{Samples: c.Samples(), Pieces: len(r.Pieces), IsOneGroup: true, HasExtras: c.Exemplars+c.Metadata > 0}
@@ -134,7 +141,8 @@ func (r *Request) Shape() Shape {
 	return s
 }
 
-// Body joins the pieces. For remote write 1.0 it decodes nothing.
+// Body returns the Snappy body that is sent for the request, with all its pieces merged. For remote write 1.0 it
+// decodes nothing.
 func (r *Request) Body() ([]byte, error) {
 	if len(r.Pieces) == 1 {
 		return r.Pieces[0].Body, nil
