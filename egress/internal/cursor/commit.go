@@ -62,8 +62,9 @@ func NewCommitter(r Raft, lane backlog.Lane, at uint64, lanes *Lanes) *Committer
 	}
 }
 
-// Add queues the next steps. It blocks while they would exceed UncommittedMax. That bounds what a new leader may have
-// to send again.
+// Add queues the next steps, which the cursor passes once their requests have finished. It blocks while the weight of
+// all uncommitted steps would exceed UncommittedMax. That bounds what a new leader may have to send again. It lowers
+// the weights of the steps so that one call takes at most half of that limit.
 func (c *Committer) Add(ctx context.Context, steps ...*Step) error {
 	weight := int64(0)
 	for _, st := range steps {
@@ -189,7 +190,8 @@ func (c *Committer) recordWindows(ctx context.Context) {
 	}
 }
 
-// addStep adds a finished step to the next cursor command.
+// addStep adds a finished step to the next cursor command, and schedules that command. It is due immediately once the
+// finished steps weigh CommitBytes, and otherwise after a delay, which is longer while the log is short of space.
 //
 // If the step is the first to leave batches to a new lane, addStep commits the earlier steps first. A new lane's cursor
 // starts at the From of the command that creates it, so the lane would otherwise resend batches that are already
@@ -233,6 +235,10 @@ func (c *Committer) beginsLane(a *payload.Account) bool {
 // addAccounts adds the outcomes of a step to the next cursor command. It returns an error if the step does not start
 // where the command ends, or if its counts do not add up. It does not panic, because every later leader would panic at
 // the same entry.
+//
+// An account that is left to an isolated lane is added to that lane's backlog (deferred). Any other account is added to
+// the batches that leave the backlog (passed), to the tally and to the pending dead letters, and may open or close a
+// gap.
 func (c *Committer) addAccounts(st *Step) error {
 	if st.After != c.to {
 		return fmt.Errorf("BUG: a step begins after %d, delivered up to %d", st.After, c.to)

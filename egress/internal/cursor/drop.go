@@ -29,6 +29,8 @@ type Drop struct {
 	WithReplay  bool
 }
 
+// destination returns the current state of the drop's destination. It omits the replay's cursor unless the drop is to
+// move that too.
 func (d Drop) destination() *fsm.Destination {
 	dest, _ := d.Log.State.Destination(d.Destination)
 	if !d.WithReplay {
@@ -151,6 +153,7 @@ func (r Raft) commitMove(ctx context.Context, lane backlog.Lane, m *move) error 
 // droppedPeriods has the sample times of the batches that a drop passes, by group.
 type droppedPeriods map[fsm.GroupID]fsm.Period
 
+// add extends the dropped period of the batch's group, so that it includes the batch's sample times.
 func (d droppedPeriods) add(b *backlog.Batch) {
 	if b.Counts.Samples() == 0 {
 		return

@@ -67,6 +67,7 @@ func newGapFinder(r Raft, lane backlog.Lane) *gapFinder {
 	}
 }
 
+// record returns a gap of the lane's destination, for one group and period. It does not store the gap.
 func (f *gapFinder) record(id fsm.GroupID, p fsm.Period, cause string) fsm.GapRecord {
 	return fsm.GapRecord{Group: &id, Destination: f.lane.Destination, Period: p, Cause: cause}
 }
@@ -89,7 +90,7 @@ func (f *gapFinder) observe(a *payload.Account) {
 	}
 }
 
-// end closes a group's current loss, and queues it if it is a gap.
+// end closes a group's current loss. If the loss is a gap, it is queued to be listed with the next commit.
 func (f *gapFinder) end(id fsm.GroupID) {
 	f.queueGap(id, f.losses[id])
 	delete(f.losses, id)

@@ -262,7 +262,8 @@ func (l *Lanes) AwaitLaggingLanes(ctx context.Context, next Advance) error {
 	return nil
 }
 
-// isWorthAwaiting reports whether a lane may still catch up. A lane whose ingester restarts recovers within Patience. A
+// isWorthAwaiting reports whether the common lane should keep waiting for a lagging isolated lane. It waits for up to
+// Patience, which is enough for an ingester to restart, and after that only while the lane's samples are accepted. A
 // lane that fails permanently must not hold up the others.
 func (l *Lanes) isWorthAwaiting(lane backlog.Lane, known *isolation) bool {
 	if known.awaitedSince.IsZero() || time.Since(known.awaitedSince) < Patience {
@@ -271,7 +272,9 @@ func (l *Lanes) isWorthAwaiting(lane backlog.Lane, known *isolation) bool {
 	return l.Delivers(lane)
 }
 
-// startWaitTimers starts the wait for all lanes together, so that the waits for several failing lanes do not add up.
+// startWaitTimers records that the common lane starts to wait for lagging isolated lanes, which it does for at most
+// Patience if they fail. The time starts for all lanes together, so that the waits for several failing lanes do not add
+// up. For a lane whose samples are accepted, it starts again.
 func (l *Lanes) startWaitTimers(isolated map[backlog.Lane]*isolation) {
 	for lane, known := range isolated {
 		if known.awaitedSince.IsZero() || l.Delivers(lane) {
@@ -280,8 +283,10 @@ func (l *Lanes) startWaitTimers(isolated map[backlog.Lane]*isolation) {
 	}
 }
 
-// isAtRisk reports whether a stretch would get more than leadMax ahead of the lane's first waiting sample, unless it is
-// already so far ahead that waiting would not save that sample.
+// isAtRisk reports whether the common lane's next stretch would get more than leadMax of sample time ahead of an
+// isolated lane's first waiting sample. The storage might then refuse that sample as too old, so the stretch should
+// wait. It returns false if the stretch already begins more than twice leadMax ahead, because waiting would no longer
+// save the sample.
 func (l *Lanes) isAtRisk(ctx context.Context, lane backlog.Lane, next Advance) (bool, error) {
 	at, common, hasCursor := lane.Position(l.Log.State)
 	if !hasCursor { // it will begin there

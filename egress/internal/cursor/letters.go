@@ -136,7 +136,9 @@ func (r Raft) DiscardUncounted(ctx context.Context, lane backlog.Lane, at uint64
 	return nil
 }
 
-// Handles reports whether a lane is the one that sends the dead letters of a group again.
+// Handles reports whether a lane is the one that sends the dead letters of a group again. That is the lane that
+// delivers the group's new batches: the isolated lane of the group or its tenant if there is one, and otherwise the
+// common lane.
 func (r Raft) Handles(lane backlog.Lane, id fsm.GroupID) bool {
 	dest, _ := r.State.Destination(lane.Destination)
 	return backlog.LaneOf(&dest, id) == lane

@@ -64,8 +64,10 @@ func (rates lossRates) observe(a *payload.Account) (loss flow.GroupLoss, isLarge
 	return loss, lost > 0 && 100*loss.Lost > toleratedLossPercent*loss.Samples
 }
 
-// mayBeRepeat reports whether the storage may already have an account's samples. An earlier leader may have delivered
-// them, or a server may be sending a period again, as a server with one queue for each node does.
+// mayBeRepeat reports whether the storage may already have an account's samples, so that their refusal is not a loss.
+// An earlier leader may have delivered them. Or they are more than 30 seconds older than the group's newest delivered
+// sample, which suggests that a server is sending a period again, as a server with one remote-write queue for each
+// highlander node does.
 func (r *lossRate) mayBeRepeat(a *payload.Account) bool {
 	return a.MayBeRepeat || r.newest-a.Period.To > fsm.GapThreshold(0)
 }

@@ -32,6 +32,14 @@
 //     repeats, these samples are missing from the storage, so the log holds them for a replay.
 //   - feature level: the version of the log's format that the cluster has agreed on (fsm.Level2 and so on); a command
 //     may be written only from the level that introduced it.
+//   - step, task: a step is a part of the log that the cursor passes as a unit; its tasks are the requests with its
+//     samples.
+//   - weight: the share of UncommittedMax, the limit on what is sent but not committed, that a step takes. For a
+//     single batch it is about its bytes in the log.
+//   - tally: the numbers of samples that were delivered, and dropped for each reason.
+//   - drop: moving cursors past batches without delivering them, for an operator's skip or to make room in the log.
+//   - listed: recorded in the replicated list of gaps, which operators see.
+//   - behind live: a lane that sends older samples than the storage has: a replay, an overtaken part or late batches.
 package cursor
 
 import (
@@ -96,6 +104,8 @@ type Carried struct {
 	Task *Task
 }
 
+// isDelivered reports whether this range of a regrouped window's series is delivered: either by an earlier leader, in
+// which case it has no task, or by a request whose samples the destination has all confirmed.
 func (c Carried) isDelivered() bool {
 	if c.Task == nil {
 		return true
@@ -166,7 +176,9 @@ func (r Raft) Commit(ctx context.Context, command any) error {
 	}
 }
 
-// ChangeLetter commits an operation on a dead letter. It is not an error if the letter no longer exists.
+// ChangeLetter commits an operation on a dead letter. It returns nil if the state machine declines the command for any
+// reason, for example because the letter no longer exists or is no longer being retried. An error means that the
+// command may not have been committed.
 func (r Raft) ChangeLetter(ctx context.Context, op *fsm.DeadLetterOp) error {
 	op.Time = r.Now().UnixMilli()
 	if err := r.Commit(ctx, op); !errors.As(err, new(declined)) {
