@@ -103,7 +103,8 @@ func (e *Evidence) RecordDelivered() {
 	e.deliveredAt = time.Now()
 }
 
-// SinceDelivery returns the time since RecordDelivered.
+// SinceDelivery returns the time since the destination last stored samples that are not from the future. It is very
+// long if there was no such delivery.
 func (e *Evidence) SinceDelivery() time.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -152,7 +153,9 @@ type Others struct {
 }
 
 // Others returns how the groups other than id have fared after since. The sender uses that to tell an outage from a
-// failure of one tenant or group, which can then get its own lane.
+// failure of one tenant or group, which can then get its own lane. The result says whether another tenant was accepted,
+// whether a sibling (another group of id's tenant) was accepted or has failed, and whether id itself was accepted.
+// Reached is the newest sample time that the storage is known to have for the tenant.
 func (e *Evidence) Others(id fsm.GroupID, since Moment) (o Others) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -23,6 +23,11 @@
 //   - proof: an accepted request, which shows that the destination is not refusing everything.
 //   - burst: the number of samples that a tenant may send in one request, as learned from 429 responses.
 //   - stored and decoded size: the bytes of a request's Snappy body, and of that body after decompression.
+//   - pace: what a destination's responses have shown about its speed, and the limits on size that follow from that.
+//   - load, room: the load is the bytes and samples of some requests; the room is the load that may be in flight.
+//   - pause: the time after a failure or a Retry-After during which a lane, or one tenant in it, sends nothing.
+//   - regrouped: consecutive batches (write requests in the log) rearranged by series, so that labels are sent once.
+//   - cut: an attempt whose connection broke or fell silent after the request had begun.
 package flow
 
 import (
@@ -36,13 +41,15 @@ import (
 const (
 	// overdueAfter is how much longer than usual a request may take until it counts as hanging.
 	overdueAfter = time.Second
-	// yieldMax is how long an overtaken part yields the link to delayed live samples before it sends one request.
+	// yieldMax is how long an overtaken part or the lane of late batches yields the link to delayed live samples before
+	// it sends one request.
 	yieldMax = 10 * time.Second
 )
 
 // Gate shares a destination among its lanes. Live samples may use all the capacity that the Pace allows. The other
 // lanes take turns using the rest, and together may always have one request in flight. A hanging request does not count
-// against other lanes. While live samples are delayed, an overtaken part sends only an occasional request.
+// against other lanes. With newest_first, overtaken parts and the lane of late batches send only an occasional request
+// while live samples are delayed.
 type Gate struct {
 	pace *Pace
 
@@ -71,7 +78,8 @@ func (l *load) add(t *Ticket, sign int) {
 // NewGate returns the gate of a destination.
 func NewGate(p *Pace) *Gate { return &Gate{pace: p, turns: map[fsm.GroupID]uint64{}} }
 
-// SetLiveLate sets whether the live samples are behind although the destination accepts them.
+// SetLiveLate sets whether the live samples are delayed although the destination accepts them. While they are,
+// overtaken parts and the lane of late batches leave the link to them. It is called only with newest_first.
 func (g *Gate) SetLiveLate(isLate bool) { g.change(func() { g.isLiveLate = isLate }) }
 
 // TakePeak returns the most requests that were in flight since the last call.
@@ -91,7 +99,8 @@ type admissionPass struct {
 	again   time.Duration // zero: only a change of the gate can let more in
 }
 
-// isPending reports whether at is in the future, and if so schedules another pass for that time.
+// isPending reports whether at is in the future. If so, it makes sure that the gate looks at the waiting requests again
+// by that time, because one of them may be waiting for it.
 func (l *admissionPass) isPending(at time.Time) bool {
 	left := at.Sub(l.now)
 	if left <= 0 {
@@ -103,8 +112,9 @@ func (l *admissionPass) isPending(at time.Time) bool {
 	return true
 }
 
-// fits reports whether a request fits in addition to the given load. A request that was planned when more was allowed
-// in flight counts with the current normal size. Otherwise it would have to be sent alone.
+// fits reports whether a request may be in flight in addition to the load beside, without exceeding the room. The
+// request counts with at most the normal size of a request, which is the room divided by flightParts. Otherwise a large
+// request that was planned when there was more room would have to be sent alone.
 func (l *admissionPass) fits(t *Ticket, beside load) bool {
 	hasBytes := beside.bytes+min(t.size.Stored, l.room.bytes/flightParts) <= l.room.bytes
 	hasSamples := beside.samples+min(int(t.size.Samples), l.room.samples/flightParts) <= l.room.samples
@@ -212,7 +222,8 @@ func (g *Gate) admit(t *Ticket) {
 	close(t.admitted)
 }
 
-// release forgets a request, whether it was admitted or not.
+// release removes a request from the gate, whether it is in flight or still waiting. For a request in flight it frees
+// the room, and records when it ended, which mustYield uses. The caller holds the lock.
 func (g *Gate) release(t *Ticket) {
 	q := t.queue
 	if !slices.Contains(q.inFlight, t) {

@@ -67,6 +67,8 @@ func (h *Health) Set(state, why string) {
 	h.set(state, why)
 }
 
+// set changes the lane's state and the reason for it, and records the time if the state is a new one. The caller holds
+// the lock.
 func (h *Health) set(state, why string) {
 	if h.report.State != state {
 		h.report.Since = h.now()
@@ -77,7 +79,8 @@ func (h *Health) set(state, why string) {
 }
 
 // RecordAccepted records that the destination has accepted a request. began is the moment at which the attempt started,
-// or zero if the response does not show that the destination accepts samples.
+// or zero if the response does not show that the destination accepts samples. isStored is false if the destination
+// responded properly but refused the samples, for example for their timestamps. The lane is Up in either case.
 func (h *Health) RecordAccepted(r *payload.Request, began Moment, isStored bool) {
 	h.evidence.recordAccepted(r, began, isStored)
 	h.mu.Lock()

@@ -83,6 +83,7 @@ func (l *learnedLimit) get(configured int) int {
 	return min(l.value<<doubled, configured)
 }
 
+// lower reduces the limit to at most to, and restarts the time after which it doubles.
 func (l *learnedLimit) lower(to int) { *l = learnedLimit{min(l.get(math.MaxInt), to), time.Now()} }
 
 // NewPace returns a pace that has measured nothing yet.
@@ -126,7 +127,9 @@ func (p *Pace) Limit() payload.Size {
 }
 
 // PartsFor returns the number of parts into which a planned request must be divided; at most 1 means none. A single
-// batch is not divided just because the link is slow, since its parts would add up to more bytes.
+// batch is not divided just because the link is slow, since its parts would add up to more bytes. The limits are the
+// tenant's burst and the decoded size. Joined or regrouped batches are also divided if they are far above the current
+// stored size, or, with newest_first, if they have too many samples for a live request to wait behind them.
 func (p *Pace) PartsFor(r *payload.Request) int {
 	s, limit := r.Size(), p.Limit()
 	n := max(ceilDivide(int(s.Samples), p.samplesFor(r.Tenant)), ceilDivide(s.Decoded, limit.Decoded))
@@ -167,6 +170,11 @@ func (p *Pace) depart(tenant string, s payload.Size, inFlight load) departure {
 // request was in flight, divided by the request's duration. The bytes in flight move towards what that speed transfers
 // in the target duration of a request. A request that beat the target never lowers them, because there may have been
 // little to send.
+//
+// It also updates the other measurements: base is the round-trip time, slowest is a decaying maximum of the durations,
+// and quickFor counts down the requests for which the link still counts as very fast. linkWasFull is when a slow link
+// last limited delivery. suspect is a request size that may be too large; it is cleared once a request of that size is
+// delivered.
 func (p *Pace) recordDelivered(d departure, a client.Answer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -282,6 +290,8 @@ func (p *Pace) Measured() (bytesPerSecond, samplesPerSecond int64, cuts int) {
 	return int64(p.bytesPerSecond), int64(p.samplesPerSecond), len(p.cuts)
 }
 
+// forgetOldCuts removes the broken connections that are older than cutsMemory from the count that the status shows. The
+// caller holds the lock.
 func (p *Pace) forgetOldCuts() {
 	p.cuts = slices.DeleteFunc(p.cuts, func(at time.Time) bool { return time.Since(at) > cutsMemory })
 }

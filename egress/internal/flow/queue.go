@@ -42,6 +42,7 @@ type pause struct {
 	until    time.Time
 }
 
+// extend makes the pause last at least d from now. It never shortens the pause.
 func (p *pause) extend(d time.Duration) {
 	if until := time.Now().Add(d); until.After(p.until) {
 		p.until = until
@@ -89,7 +90,8 @@ func (q *Queue) Enter(ctx context.Context, r *payload.Request) (*Ticket, error) 
 	return t, context.Cause(ctx)
 }
 
-// Leave makes room for the next request.
+// Leave removes a request from the gate after its attempt, or after it has given up waiting. That makes room for the
+// next request.
 func (q *Queue) Leave(t *Ticket) { q.gate.change(func() { q.gate.release(t) }) }
 
 // choose returns the request that the lane wants to send next, or nil. Normally that is the oldest request whose tenant
@@ -135,7 +137,11 @@ func (q *Queue) goesBefore(a, b fsm.GroupID) bool {
 	return q.gate.hasWaitedLonger(a, b)
 }
 
-// RecordAnswer passes a response on to the Pace. If the response has a Retry-After, it pauses the request's tenant.
+// RecordAnswer passes a response on to the Pace, which adjusts the limits on size. If a response that neither accepts
+// nor refuses the samples has a Retry-After, it pauses the request's tenant.
+//
+// Only the probes that check the storage's out-of-order window have no log index (t.index is zero). Their delivery
+// counts only as a measurement of the round trip. Other probes count like any request.
 func (q *Queue) RecordAnswer(t *Ticket, a client.Answer) {
 	pace := q.gate.pace
 	switch {
@@ -157,6 +163,7 @@ func (q *Queue) RecordAnswer(t *Ticket, a client.Answer) {
 	}
 }
 
+// pauseOf returns a tenant's own pause in this lane, and creates it if necessary. The caller holds the gate's lock.
 func (q *Queue) pauseOf(tenant string) *pause {
 	if q.tenants[tenant] == nil {
 		q.tenants[tenant] = &pause{}
