@@ -15,7 +15,9 @@ type lastTask struct {
 	number uint32
 }
 
-// slotOf returns the slot of a series, or the free slot where it belongs. l.slots must not be empty.
+// slotOf looks up a series' hash in the table by linear probing. It returns the series' slot, or the free slot where it
+// belongs, and the key to store there: the hash with its top bit set, because zero marks a free slot. l.slots must not
+// be empty.
 func (l *lastTasks) slotOf(hash uint64) (slot *lastTask, key uint64) {
 	key = hash | 1<<63
 	mask := uint64(len(l.slots) - 1)

@@ -40,7 +40,7 @@ func (t *task) add(p payload.Piece, protocol wire.Protocol, limit payload.Size) 
 	return true
 }
 
-// begin returns the request, to which nothing is added from now on.
+// begin marks the task as started, and returns its request. From now on the planner cannot add pieces to it.
 func (t *task) begin() (r *payload.Request) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -48,7 +48,8 @@ func (t *task) begin() (r *payload.Request) {
 	return r
 }
 
-// waiting returns the size of a task that has not begun.
+// waiting returns the size of the task's request, and reports whether the task has not started yet, so that pieces can
+// still be added.
 func (t *task) waiting() (size payload.Size, isWaiting bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

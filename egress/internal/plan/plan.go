@@ -30,6 +30,11 @@
 //   - late batch: a batch that entered the log after newer samples of its group, for example to close a gap.
 //   - feature level: the version of the log's format that the cluster has agreed on (fsm.Level2 and so on); a command
 //     may be written only from the level that introduced it.
+//   - behind: a destination is behind if much of the log is waiting for it.
+//   - place: to assign a piece to a task. A plan (type plan) collects the tasks of one stretch.
+//   - part: what a stretch has of one group (type groupPart).
+//   - deadline: batch_send_deadline, the time for which a stretch's first batch waits for more batches.
+//   - bookkeeping: log entries that are not batches, such as cursor commands.
 package plan
 
 import (
@@ -151,7 +156,8 @@ func (z *repeatZone) covers(b *backlog.Batch) bool {
 	return b.Index <= z.upTo
 }
 
-// Run plans the log stretch by stretch, starting after index at, until an error occurs or ctx is done.
+// Run plans the log stretch by stretch, starting after index at, until an error occurs or ctx is done. For each stretch
+// it waits until there is room for more requests, reads the batches, and starts their tasks in d.Tasks.
 func Run(ctx context.Context, d Deps, at uint64) error {
 	p := &planner{
 		Deps: d, reader: d.Log.Open(d.Lane, at), decoder: d.Filter.NewDecoder(), ended: make(chan struct{}, 1),
@@ -190,8 +196,10 @@ func (p *planner) mayPlanMore(bytes int) bool {
 	return bytes <= p.Share.partOf(lookahead*p.Pace.BytesInFlight())
 }
 
-// mayRead is like mayPlanMore, but is also true while only the last window is being sent. With a million series,
-// reading the next window takes half a minute, during which the link would otherwise be idle.
+// mayRead reports whether the planner may start to read the next stretch from the log, given the bytes in unfinished
+// tasks. It may if there is room to plan more, and also while only the last window is being sent and the destination
+// accepts it. With a million series, reading the next window takes half a minute, during which the link would otherwise
+// be idle.
 func (p *planner) mayRead(bytes int) bool {
 	return p.mayPlanMore(bytes) || bytes <= p.windowBytes && p.Health.IsAccepting()
 }
@@ -327,6 +335,9 @@ func (p *planner) readBatches(ctx context.Context, next *stretch, limit, end uin
 // beginStretch sets the limits of a stretch from its first batch, and decides whether the destination is behind. A
 // destination that is behind gets little planned while it accepts nothing, or while a test may soon show that it
 // accepts repeats: batches that are planned too early cannot be regrouped later.
+//
+// It sets next.due to the deadline, bytesMax to the stretch's maximum weight, and lead to the sample time that it may
+// cover. isBehind and isQuick later decide whether its batches are regrouped.
 func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlog.Batch, limit uint64) (err error) {
 	p.Lanes.Refresh(ctx)
 	age := p.Now().Sub(time.UnixMilli(first.Time)) // negative after a clock was set back
@@ -452,7 +463,8 @@ func (p *planner) runTask(ctx context.Context, t *task) error {
 }
 
 // placePlain assigns the pieces that are not regrouped to tasks. While the destination keeps up, it rarely decodes
-// them.
+// them. For each group, sharingOf decides whether its pieces may be joined in one request, wait for all earlier tasks
+// of the group, or wait only for the tasks with the same series. A piece with only metadata waits for nothing.
 func (p *planner) placePlain(next *stretch, plan *plan) {
 	shares := map[fsm.GroupID]sharing{}
 	for id, part := range next.groups {
@@ -480,6 +492,9 @@ func (p *planner) placePlain(next *stretch, plan *plan) {
 // sharingOf chooses how to keep a group's series in order. Every choice is correct for any batches, so only cost
 // decides. Batches are joined without decoding if repeats are harmless. They are sent one after another without
 // decoding if that causes no delay. Otherwise they are decoded, to find which series they share.
+//
+// These three choices are sharesWithinRequest, sharesWithAll and sharesItsSeries. For the first one it sets
+// part.joinedSpan to the most sample time that one request may cover.
 func (p *planner) sharingOf(id fsm.GroupID, part *groupPart, next *stretch, plan *plan) sharing {
 	span, size, earlier := part.timeSpan(), part.size, plan.earlierTask(id)
 	allowed, isOpen := p.Repeats.Span(id.Tenant)

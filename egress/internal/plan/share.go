@@ -26,7 +26,8 @@ func (s *Share) SetLanes(n int) { s.lanes.Store(int64(n)) }
 // isOversubscribed reports whether there are more than fsm.TenantsMax lanes, so that they have to share.
 func (s *Share) isOversubscribed() bool { return s != nil && s.lanes.Load() > fsm.TenantsMax }
 
-// partOf scales a lane's limit in bytes down to its share.
+// partOf scales an isolated lane's limit in bytes down, so that all isolated lanes together use no more than
+// fsm.TenantsMax lanes would. With no more lanes than that, or with a nil Share, the limit is unchanged.
 func (s *Share) partOf(bytes int) int {
 	if s == nil {
 		return bytes
@@ -34,7 +35,8 @@ func (s *Share) partOf(bytes int) int {
 	return bytes * fsm.TenantsMax / int(max(s.lanes.Load(), fsm.TenantsMax))
 }
 
-// awaitTurn waits until the lane may read the log. The caller must call done, unless there is an error.
+// awaitTurn waits until the lane may read the log. The caller must call done, unless there is an error. With more than
+// fsm.TenantsMax isolated lanes only one reads at a time, and done lets the next one read. Otherwise nothing waits.
 func (s *Share) awaitTurn(ctx context.Context) (done func(), err error) {
 	if !s.isOversubscribed() {
 		return func() {}, nil

@@ -88,7 +88,8 @@ func (g *groupPart) timeSpan() time.Duration {
 // which is itself a log entry. So a stretch without batches must wait, or each cursor command would cause another one.
 func (s *stretch) isWorthSending() bool { return s.entries > 0 || s.bookkeeping >= bookkeepingMax }
 
-// hasTooManyEntries reports whether the entries outside the stretch's window have reached their limit.
+// hasTooManyEntries reports whether the entries outside the stretch's window have reached their limit. The stretch must
+// then end. There is one limit on the number of batches, and one on the bytes of bookkeeping.
 func (s *stretch) hasTooManyEntries() bool {
 	entries := s.entries
 	if s.window != nil {
@@ -167,7 +168,8 @@ func (p *planner) addBatch(next *stretch, b *backlog.Batch) {
 }
 
 // partOf returns the stretch's groupPart for b's group. At the group's first batch it creates the part, and decides
-// whether to regroup: that pays if the link keeps the destination behind, or if the stretch waits for a deadline.
+// whether to regroup: that pays if the link keeps the destination behind, or if the stretch waits for a deadline. The
+// part's span is the most sample time over which the group is regrouped, or zero if it is not.
 func (p *planner) partOf(next *stretch, b *backlog.Batch) *groupPart {
 	part := next.groups[b.Group]
 	if part == nil {
@@ -192,7 +194,10 @@ func (p *planner) partOf(next *stretch, b *backlog.Batch) *groupPart {
 	return part
 }
 
-// addPlainBatch adds a batch as one piece. It decodes the batch only if that must be changed, or is sure to be decoded later.
+// addPlainBatch adds a batch to the stretch as one piece, without regrouping it. It decodes the batch only if the body
+// must be changed or recompressed, or if the destination is behind on a link that is not quick, because the batch's
+// series are then needed later anyway. It adds the piece's times and size to the totals of its group, from which
+// sharingOf decides how the group's requests are kept in order.
 func (p *planner) addPlainBatch(next *stretch, b *backlog.Batch, a *payload.Account) (err error) {
 	one := payload.Piece{Account: a}
 	if next.isBehind && !next.isQuick || b.IsZstd() || p.decoder.MustDecode(b) {

@@ -43,8 +43,10 @@ func (w *window) isFull(memoryMax int) bool {
 	return w != nil && (w.memory >= memoryMax || w.samples >= max(windowDepth*w.series, windowSamplesMin))
 }
 
-// mayRecord reports whether the progress of a window may go into the log. A leader of release 1.6.0 would read all of a
-// recorded window into memory, whatever its size. Without a record it sends the samples again.
+// mayRecord reports whether the log may record which series of the window are delivered, so that the next leader can
+// resume it. Below feature level 8 that leader may run release 1.6.0, which would read all of a recorded window into
+// memory, whatever its size. So only small windows are recorded then. Without a record, the next leader sends the
+// samples again.
 func (w *window) mayRecord(featureLevel uint64) bool {
 	return featureLevel >= fsm.Level8 || w.samples <= level7SamplesMax && w.memory < 2*windowMemoryMin
 }
@@ -71,7 +73,9 @@ func (p *planner) endAtRecordedWindow(next *stretch) uint64 {
 	return math.MaxUint64
 }
 
-// regroupBatch adds a batch to the window. Its account is joined with that of its group.
+// regroupBatch decodes a batch, and adds its samples to the stretch's window. All batches of a group share one account
+// there, into which a is merged. It updates the window's totals of series, samples, batches and memory, which decide
+// when the window is full.
 func (p *planner) regroupBatch(next *stretch, b *backlog.Batch, a *payload.Account) error {
 	dropped, err := p.decoder.Decode(b)
 	if err != nil {

@@ -106,8 +106,9 @@ func (s *aheadSearch) visit(b *backlog.Batch) bool {
 	return !s.isDone && s.others < othersEnough
 }
 
-// mayHaveEnded reports whether a batch is so far from the followed series' last sample that another series should be
-// followed.
+// mayHaveEnded reports whether the series whose later samples serve as probes may have ended before batch b, so that
+// another series should be followed. That is assumed if b is more than nearTime after the last candidate for a probe,
+// or if the source's clock was set back by more than nearTime.
 func (s *aheadSearch) mayHaveEnded(b *backlog.Batch) bool {
 	if backlog.IsLater(b.Counts.MinTime, s.previous, nearTime) {
 		return true
@@ -121,7 +122,8 @@ func (s *aheadSearch) isFirstOlder(at int64) bool {
 	return s.isPastPiece && at < s.refusedAt && s.previous >= s.refusedAt
 }
 
-// considerOther gives each series that the refused piece does not have the same chance to be chosen.
+// considerOther enters a series into the random choice of a probe (s.other) from the series that the refused piece does
+// not have. Each such series has the same chance, and the probe is its first sample.
 func (s *aheadSearch) considerOther(c *payload.Contents, series payload.Series, id uint64) {
 	if s.seen[id] || series.Samples == 0 {
 		return

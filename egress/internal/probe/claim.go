@@ -70,8 +70,8 @@ type Check struct {
 	RecordAnswer func(client.Answer) bool
 }
 
-// withoutLogIndex removes a probe's log index. The probe then goes first at the gate instead of waiting for the rest of
-// its window, and does not count for the measured speed.
+// withoutLogIndex removes a probe's log index, and returns the probe. Waiting requests are sent in the order of their
+// indexes, so the probe then goes first. It also does not count for the measured speed.
 func withoutLogIndex(r *payload.Request) *payload.Request {
 	r.Pieces[0].Account = &payload.Account{Group: r.Group()}
 	return r
@@ -157,8 +157,9 @@ func (c *Claim) findReferences(of scope, r *payload.Request) {
 	}
 }
 
-// covers reports whether at lies between the oldest and the newest reference, or at most gap outside. It can be before
-// the oldest, because an overtaken part delivers older samples.
+// covers reports whether at lies between the oldest and the newest reference, or at most gap outside. No new reference
+// is needed for that time then. at can be before the oldest reference, because an overtaken part delivers older
+// samples.
 func (d *database) covers(at int64, gap time.Duration) bool {
 	n := len(d.references)
 	return n > 0 && !backlog.IsLater(at, d.references[n-1].at, gap) && !backlog.IsLater(d.references[0].at, at, gap)
@@ -202,11 +203,13 @@ func (d *database) choose(age time.Duration, than, from int64) (chosen reference
 	return chosen, chosen.sample != nil
 }
 
-// repeatOf returns the check that repeats a reference.
+// repeatOf returns the check that sends a reference's sample again. Its response shows whether the storage accepts a
+// sample of that age out of order, and updates the claim.
 func (c *Claim) repeatOf(ref reference) Check {
 	return Check{withoutLogIndex(ref.repeat()), func(a client.Answer) bool { return c.recordRepeat(ref, a) }}
 }
 
+// scopeOf returns the scope whose window a reference tests: its tenant's floats or histograms.
 func (c *Claim) scopeOf(ref reference) scope {
 	return scope{c.keyOf(ref.sample.Tenant), ref.isHistogram}
 }
@@ -280,7 +283,8 @@ func (c *Claim) recordAccepted(d *database, ref reference) {
 }
 
 // recordRefused withdraws the confirmed window after a refused repeat, which shows that the storage does not have the
-// configured window.
+// configured window. It records the refusal for the status, and schedules further checks, which detect when the storage
+// has been fixed. A refused histogram only stops histograms from being overtaken for a while.
 func (c *Claim) recordRefused(d *database, ref reference, a client.Answer) {
 	// The window of some storages covers only floats. The configuration is right then, but histograms must stay in
 	// order.

@@ -35,6 +35,7 @@ type Need struct {
 	Wanted time.Duration   // the window with a margin for the time that the backlog takes
 }
 
+// span returns the time from the oldest waiting sample to the present, which is the least window that a jump needs.
 func (n *Need) span() time.Duration { return between(n.Oldest, n.Newest) }
 
 // between returns the time from one sample time to another, or zero.
@@ -225,6 +226,8 @@ func (t *WindowTest) Repeats() (list []Check) {
 	return list
 }
 
+// recordConfirmed records that the storage has accepted a repeat of ref that was age older than the newest sample of
+// its series. That raises the confirmed window of the reference's scope.
 func (c *Claim) recordConfirmed(ref reference, age time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -243,7 +246,8 @@ func (t *WindowTest) confirmed() time.Duration {
 	return least
 }
 
-// HasPassed reports whether the oldest waiting sample is within the confirmed window of the present.
+// HasPassed reports whether the oldest waiting sample is within the confirmed window of the present. If so, the storage
+// will still accept the whole backlog after it has received current samples.
 func (t *WindowTest) HasPassed() bool { return t.confirmed() >= t.need.span() }
 
 // Steps returns the next steps. There are none once the wanted window is confirmed, or the log has no later samples. A

@@ -23,6 +23,8 @@ type search struct {
 	series  map[fsm.GroupID][]*testSeries
 }
 
+// newSearch returns a search for the samples of the test's series in batches of the log. It indexes the series by
+// group, so that the batches of other groups are not decoded.
 func (t *WindowTest) newSearch(series []*testSeries) *search {
 	s := &search{decoder: t.finder.Filter.NewDecoder(), series: map[fsm.GroupID][]*testSeries{}}
 	for _, r := range series {
@@ -60,7 +62,7 @@ func (s *search) visit(b *backlog.Batch, found func(r *testSeries, at int64, sam
 	}
 }
 
-// left returns the series that are not done.
+// left returns the series whose wanted sample has not been found in the visited batches.
 func (s *search) left() (list []*testSeries) {
 	for _, series := range s.series {
 		list = append(list, series...)

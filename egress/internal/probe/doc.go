@@ -35,4 +35,9 @@
 //   - crowded job: one with so many refused series that it cannot be searched in every request.
 //   - churning job: one that keeps getting new series which the storage refuses; it is no longer searched.
 //   - dead letter: refused samples that are kept in the log, so that an operator can inspect or retry them.
+//   - check: a probe that tests the claim, together with the function that learns from its response (type Check).
+//   - confirmed window: the greatest age, measured back from the storage's newest sample, at which a window test's
+//     repeat was accepted.
+//   - reach: which later samples of a refused series may be sent ahead of their turn (type Reach).
+//   - class: what is known about a series, such as that it was refused for its timestamps; see verdict.Class.
 package probe

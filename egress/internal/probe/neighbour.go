@@ -30,6 +30,8 @@ func (q NeighbourQuery) allows(id fsm.GroupID) bool {
 	return id != q.Group && !q.OfOtherTenant
 }
 
+// rankOf returns how much a group is preferred as the source of a probe; higher is better. Without q.Rank, all groups
+// are equal.
 func (q NeighbourQuery) rankOf(id fsm.GroupID) int {
 	if q.Rank == nil {
 		return 0
@@ -42,7 +44,8 @@ type reservoir struct {
 	rank, candidates int
 }
 
-// draw reports whether the next candidate replaces the choice so far.
+// draw reports whether the next candidate, which has the given rank, replaces the choice so far. This is reservoir
+// sampling: in the end, each candidate with the highest rank is equally likely to be chosen.
 func (r *reservoir) draw(random *chance.Source, rank int) bool {
 	if rank < r.rank {
 		return false
@@ -84,8 +87,9 @@ func (f *Finder) Neighbour(ctx context.Context, q NeighbourQuery) (probe *payloa
 	return choice.probe, err
 }
 
-// searchStart returns the index after which to read. It skips what earlier searches have read, unless a matching group
-// has a batch there.
+// searchStart returns the log index after which the search for a neighbour starts. It skips what earlier searches have
+// read (up to f.readTo), unless a matching group has a waiting batch there. f.newest has the index of each group's last
+// batch that those searches have seen. The caller holds the lock.
 func (f *Finder) searchStart(cursor uint64, matches func(fsm.GroupID) bool) uint64 {
 	if f.newest == nil {
 		f.newest = map[fsm.GroupID]uint64{}

@@ -23,11 +23,13 @@ type reference struct {
 	hasSuccessor bool
 }
 
-// repeat returns a request with the sample, which the sender may change.
+// repeat returns a request that sends the reference's sample again. It is a copy, so the sender may change it.
 func (ref *reference) repeat() *payload.Request {
 	return ref.sample.With(slices.Clone(ref.sample.Pieces)...)
 }
 
+// mayBeIn reports whether a piece with these counts has samples of the reference's kind, floats or native histograms.
+// If not, it need not be decoded.
 func (ref *reference) mayBeIn(c wire.Counts) bool {
 	if ref.isHistogram {
 		return c.Histograms > 0
@@ -35,6 +37,7 @@ func (ref *reference) mayBeIn(c wire.Counts) bool {
 	return c.Floats > 0
 }
 
+// isOfKind reports whether a series has only samples of the reference's kind, floats or native histograms.
 func (ref *reference) isOfKind(s payload.Series) bool {
 	if ref.isHistogram {
 		return s.IsHistogram()
@@ -65,7 +68,9 @@ func (ref *reference) observe(p payload.Piece, of *payload.Request) {
 	ref.findSuccessor(p, of.Protocol)
 }
 
-// chooseFrom takes the oldest sample of a piece's first suitable series.
+// chooseFrom makes a sample of a delivered piece the reference: the oldest sample of the first series of the right
+// kind, floats or histograms. It keeps two hashes of the series: hash finds it in later pieces, and identity in the
+// log, where the protocol may differ.
 func (ref *reference) chooseFrom(p payload.Piece, protocol wire.Protocol) {
 	c, err := p.Decode(protocol)
 	if err != nil {
@@ -99,6 +104,8 @@ func (ref *reference) findSuccessor(p payload.Piece, protocol wire.Protocol) {
 	}
 }
 
+// setNewest records the time of the newest delivered sample of the reference's series. If that is later than the
+// reference's own sample, the reference has a successor, and can be used.
 func (ref *reference) setNewest(at int64) {
 	ref.newest = at
 	ref.hasSuccessor = at > ref.at

@@ -123,6 +123,8 @@ func (e entry) count(tenant *job, n int) {
 	}
 }
 
+// findOrAdd returns the counters of refused series for a job or a whole tenant, and creates them if necessary. It
+// copies the job's name, which may point into a large request body. The caller holds the lock.
 func (r *Refused) findOrAdd(key jobKey) *job {
 	if r.jobs[key] == nil {
 		key.name = strings.Clone(key.name)
@@ -131,6 +133,7 @@ func (r *Refused) findOrAdd(key jobKey) *job {
 	return r.jobs[key]
 }
 
+// tenant returns the counters of a tenant's refused series over all its jobs, or nil. The caller holds the lock.
 func (r *Refused) tenant(name string) *job { return r.jobs[jobKey{tenant: name, isTenant: true}] }
 
 // Remember records all series of a piece as refused. steps is how many steps the search for them took. It reports
@@ -167,7 +170,9 @@ func (r *Refused) Remember(c *payload.Contents, class verdict.Class, a client.An
 	return isFirst
 }
 
-// rememberSeries stores the latest refusal of a series. The caller holds the lock.
+// rememberSeries stores the latest refusal of a series, and updates the counters of its job and tenant. A series that
+// is already known keeps a pending time for its next search (searchAt). A new one changes the version, so that planned
+// requests are divided again, but is ignored once refusedMax series are known. The caller holds the lock.
 func (r *Refused) rememberSeries(key seriesKey, e entry) {
 	old, isKnown := r.series[key]
 	switch {
@@ -251,7 +256,7 @@ func (r *Refused) HasChurn() bool {
 // sent separately too. j may be nil.
 func (j *job) isCrowded() bool { return j != nil && j.costly >= crowdedFrom }
 
-// Forget forgets the series of a piece that the destination has accepted.
+// Forget removes the series of a piece from the refused ones, because the destination has accepted the piece.
 func (r *Refused) Forget(c *payload.Contents) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

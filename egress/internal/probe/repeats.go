@@ -51,7 +51,8 @@ type tenantRepeats struct {
 	reference
 }
 
-// lockTenant locks r, and returns a tenant's state without what has expired.
+// lockTenant returns what is known about a tenant's repeats, with r.mu held: the caller must unlock it. It creates the
+// state if necessary, and clears a test result that has expired.
 func (r *Repeats) lockTenant(tenant string) *tenantRepeats {
 	r.mu.Lock()
 	if r.tenants == nil || len(r.tenants) > fsm.GroupsMax {
@@ -78,8 +79,9 @@ func (r *Repeats) mayLearn(t *tenantRepeats) bool {
 // not count, because it forwards samples to a storage that may have no out-of-order window.
 func (r *Repeats) takesAnyOrder() bool { return r.isVictoriaMetrics && r.product != client.VMAgent }
 
-// longest returns the most time that a request may span. Two may be in flight one after the other, so each gets half of
-// the window.
+// longest returns the most sample time that a request may span per series, once repeats are accepted. That is SpanMax,
+// or half of the configured window if that is less: two such requests may be unfinished at once, and the older one must
+// still be within the window when it is retried.
 func (r *Repeats) longest() time.Duration {
 	if r.Claim == nil {
 		return SpanMax
@@ -121,7 +123,9 @@ func (r *Repeats) Check(tenant string, span time.Duration, oldest, newest int64)
 	return isKnownSafe || isClaimed, r.needsScout(t, span, newest, isKnownSafe)
 }
 
-// isKnownSafe reports whether a request that spans a time can be repeated, without relying on a configured window.
+// isKnownSafe reports whether a request whose samples of one series are up to span apart is safe to retry, without
+// relying on a configured window. It is if the configuration sets the span, if the destination accepts samples in any
+// order, or if it has accepted a repeat of about that age (t.accepted).
 func (r *Repeats) isKnownSafe(t *tenantRepeats, span time.Duration) bool {
 	if r.IsConfigured {
 		return true
@@ -160,7 +164,8 @@ func (r *Repeats) RecordNoScout(tenant string) {
 	t.scoutAgain = time.Now().Add(scoutPause)
 }
 
-// Want asks for a repeat as soon as there is a sample for it.
+// Want asks for a test of whether the destination accepts a tenant's repeats. RecordDelivered returns the probe as soon
+// as two samples of one series have been delivered.
 func (r *Repeats) Want(tenant string) {
 	t := r.lockTenant(tenant)
 	defer r.mu.Unlock()
@@ -282,7 +287,8 @@ func (r *Repeats) TakeProductQuery(a client.Answer) bool {
 	return true
 }
 
-// RecordProduct stores the result of the query that TakeProductQuery asked for.
+// RecordProduct stores which program the destination's start page has identified, such as VictoriaMetrics or vmagent.
+// It is not asked again for acceptedTTL.
 func (r *Repeats) RecordProduct(p client.Product) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -290,7 +296,8 @@ func (r *Repeats) RecordProduct(p client.Product) {
 	r.askAgain = time.Now().Add(acceptedTTL)
 }
 
-// Product returns what the destination has said it is.
+// Product returns whether the destination is VictoriaMetrics or vmagent, according to its start page. It returns
+// UnknownProduct if that is not known, or if the last delivered request was answered by neither.
 func (r *Repeats) Product() client.Product {
 	r.mu.Lock()
 	defer r.mu.Unlock()
