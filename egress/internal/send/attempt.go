@@ -78,18 +78,22 @@ func (s *Sender) wantsZstd() bool {
 	return s.Limits.HasBandwidth || s.Limits.HasDeadline || s.Pace.IsLinkFull()
 }
 
-// try sends a probe once.
+// try sends a probe once, and returns the response. A failure starts no backoff, and does not show in the status.
 func (s *Sender) try(ctx context.Context, probe *payload.Request) (client.Answer, error) {
 	return s.attempt(ctx, newProbe(probe), nil)
 }
 
+// newProbe returns a part for a request that is sent only to see the response. Its effort.answer is Cancelled until
+// there is one.
 func newProbe(r *payload.Request) *part {
 	unsent := client.Answer{Outcome: client.Cancelled}
 	return &part{request: r, effort: &effort{answer: unsent}, state: verdict.State{IsProbe: true}}
 }
 
 // patienceFor returns how long a request waits for a response; zero means remote_timeout. It is shorter only if quick
-// responses to other requests show that silence means a dead connection rather than a slow storage.
+// responses to other requests show that silence means a dead connection rather than a slow storage. So the full timeout
+// applies before the first delivery. It also applies once the part's connection has broken or fallen silent (p.cuts)
+// several times, or even once if no other request has been accepted since.
 func (s *Sender) patienceFor(p *part) time.Duration {
 	slowest := s.Pace.Slowest()
 	hasOthersGoneOn := s.Health.IsAccepting() || s.Evidence.HasProofAfter(p.firstFailed)

@@ -72,6 +72,8 @@ func (m *Metrics) Set(shards, series int) {
 	m.series.Set(float64(series))
 }
 
+// observeAnswer updates the metrics for one attempt. isProbe is true for a probe, and for a request that is part of a
+// search for refused series.
 func (m *Metrics) observeAnswer(a client.Answer, isProbe bool) {
 	m.duration.Observe(a.Took.Seconds())
 	m.requests.WithLabelValues(a.Outcome.String()).Inc()

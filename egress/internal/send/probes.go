@@ -206,7 +206,8 @@ func (s *Sender) rankNeighbour(id fsm.GroupID) int {
 	return 1
 }
 
-// isolate gives the tenant or the groups of a request a cursor of their own.
+// isolate gives the groups of a failing request, or with wholeTenant their tenant, an isolated lane, so that the common
+// lane can continue without them. a is the response that led to this, and is logged.
 func (s *Sender) isolate(r *payload.Request, a client.Answer, wholeTenant bool) {
 	for _, p := range r.Pieces {
 		id := p.Account.Group
@@ -262,14 +263,16 @@ func (s *Sender) awaitProof(ctx context.Context, p *part, in *payload.Inspection
 	return s.awaitSamples(ctx, accepted, s.Limits.Backoff(s.rounds))
 }
 
-// countAccepted returns how many samples the log has ever had for the destination.
+// countAccepted returns how many samples have ever entered the log for the destination, whether they are delivered or
+// not. A change shows that new samples have arrived.
 func (s *Sender) countAccepted() uint64 {
 	dest, _ := s.Raft.State.Destination(s.Finder.Lane.Destination)
 	return dest.Accepted
 }
 
-// awaitSamples waits until countAccepted differs from accepted, or for longest at most. New samples may show that the
-// destination accepts something.
+// awaitSamples waits until new samples have entered the log for the destination, or for longest at most. accepted is an
+// earlier result of countAccepted. The new samples can serve as probes that show whether the destination accepts
+// anything.
 func (s *Sender) awaitSamples(ctx context.Context, accepted uint64, longest time.Duration) error {
 	over := time.After(longest)
 	for {

@@ -34,6 +34,15 @@
 //   - behind live: a lane that sends older samples than the storage has: a replay, an overtaken part or late batches.
 //   - late batch: a batch that entered the log after newer samples of its group, for example to close a gap.
 //   - dead letter: refused samples that are kept in the log, so that an operator can inspect or retry them.
+//   - part: a planned request, or one of the requests into which it is divided, together with its history.
+//   - effort: the state that all parts of one planned request share, such as the search steps used and whether there is
+//     proof.
+//   - finding: the result of probes: Alike if they all fared like the request, and otherwise Mixed.
+//   - boundary: the time up to which the samples of a piece are refused; witnesses are the series that confirm it.
+//   - uncertain: an attempt has ended in such a way that the storage may have stored some of its samples.
+//   - moment: a logical time that orders attempts and responses (flow.Moment).
+//   - hold: a range of the log that is kept so that an operator can replay it, because its samples were refused as too
+//     old.
 package send
 
 import (
@@ -229,7 +238,8 @@ func (s *Sender) divideByClass(p *part) (parts []*part) {
 }
 
 // sendAndApplyVerdicts makes one attempt, and then carries out verdicts until one of them determines what to send next.
-// It returns those requests, or none if the part is finished.
+// It returns those requests, or none if the part is finished. Verdicts that only gather information, such as sending
+// probes, store their finding in the facts f, and Decide is then asked again about the same response.
 func (s *Sender) sendAndApplyVerdicts(ctx context.Context, p *part) (next payload.Division, err error) {
 	r, f := p.request, verdict.Facts{HasLanes: s.Lanes != nil, HasGroupLanes: s.Raft.State.FeatureLevel() >= fsm.Level2}
 	a, err := s.attempt(ctx, p, &f.InRow)
@@ -296,6 +306,9 @@ func (s *Sender) sendAndApplyVerdicts(ctx context.Context, p *part) (next payloa
 // addSearchFacts updates the facts that a search depends on, which concurrent requests may have changed. These are
 // whether the budget allows another step, and whether there is proof. It also adds the facts about the lane, which
 // decide whether refused samples are held in the log for a replay.
+//
+// MaySplit says that the budget allows a step, and IsCrowded that the part may use only spare budget. IsOwed says that
+// the storage is still missing the lane's samples, although it has newer ones.
 func (s *Sender) addSearchFacts(p *part, a client.Answer, f *verdict.Facts) {
 	_, isCrowded := s.Refused.Of(p.request.Tenant)
 	f.IsCrowded = isCrowded && !a.Partial && p.state.Class != verdict.Unknown
@@ -326,8 +339,9 @@ func (s *Sender) chargeSearchBudget(p *part, v verdict.Verdict, f verdict.Facts)
 	}
 }
 
-// pause makes a request back off if it keeps failing while others succeed. The gate's pause does not cover that case,
-// because every success resets it.
+// pause makes a request back off if it keeps failing while others succeed. The lane's pause at the gate does not cover
+// that case, because every success resets it. inRow is the number of consecutive failures behind that pause, so a
+// request that has failed no more often needs no pause of its own. The backoff counts from the time failed.
 func (s *Sender) pause(ctx context.Context, p *part, inRow int, failed time.Time) error {
 	s.removeExcluded(p.request)
 	if len(p.request.Pieces) == 0 || p.state.Failures <= inRow {
@@ -336,7 +350,11 @@ func (s *Sender) pause(ctx context.Context, p *part, inRow int, failed time.Time
 	return flow.Sleep(ctx, time.Until(failed.Add(s.Limits.Backoff(p.state.Failures))))
 }
 
-// reshape carries out the verdicts that change or divide a request. in is nil after a failure.
+// reshape carries out the verdicts that change or divide a request, and returns the requests to send instead. It
+// removes exemplars and metadata, drops samples that are refused for their timestamps, or divides the request by size,
+// piece, time, kind of sample, job or series. After a division by job or series, the phase Narrowed tells later
+// verdicts that a part has only some series of its batch. in is the decoded request; it is nil after a failure, and the
+// request is then decoded here.
 func (s *Sender) reshape(p *part, in *payload.Inspection, v verdict.Verdict, a client.Answer) payload.Division {
 	r := p.request
 	if v.Action == verdict.Strip {

@@ -25,6 +25,13 @@
 //   - replay: an operator's request to send batches again that the cursor has already passed.
 //   - hold: a range of the log that is kept for a replay, because the destination refused its samples as too old.
 //   - late batch: a batch that entered the log after newer samples of its group, for example to close a gap.
+//   - class: what is known about the series of a request, such as that they were refused before (type Class).
+//   - finding: the result of probes: Alike if they all fared like the request, Mixed if not, and NotAsked before any.
+//   - narrowed: a search has divided the batch by job or by series, so the request has only some of its series.
+//   - uncertain: an attempt has ended in such a way that the storage may have stored some of its samples.
+//   - budget: the limit on the steps of a search; a verdict with Spends uses one step.
+//   - crowded job: one with so many refused series that it cannot be searched in every request.
+//   - behind live: a lane that sends older samples than the storage has, such as a replay.
 package verdict
 
 import (
@@ -210,6 +217,11 @@ func IsSlow(a client.Answer) bool { return a.Took-a.Throttled >= slowFailure }
 // afterFailure decides what follows a failed attempt: a retry, a smaller request, or a separate cursor for the tenant
 // or group. It never drops a sample. It does give up on a request with only metadata, because sources send metadata
 // again.
+//
+// A tenant or group is isolated only after Compare has shown that the destination accepts others. A group must have
+// failed in that way several times (isAlone). Its whole tenant is isolated if the response is about the tenant, if its
+// siblings fail too and none is accepted, or if groups cannot get lanes. While it is unclear how the siblings fare
+// (awaitsSibling), the decision is postponed for a few more failures.
 func afterFailure(s State, f Facts, a client.Answer) Verdict {
 	r, keepsFailing := f.Request, s.Failures > FailuresUntilChange
 	hadConnection := a.Status != 0 || a.Cut || a.Outcome == client.TimedOut
@@ -267,6 +279,10 @@ func mustShrink(s State, f Facts, a client.Answer) bool {
 // afterRefusal decides what follows a refusal. If a search is needed, it first divides the request between groups and
 // batches, and by time. Those steps use no budget, so every batch is eventually sent on its own, as its source would
 // have sent it. searchSeries takes over from there.
+//
+// The first matching case decides. isLate means that the samples were refused for their timestamps; any other refusal
+// needs proof first, unless the series are known to be refused. Where all samples may be too old or too new, a few
+// probes (Ask) can confirm that, and save the search.
 func afterRefusal(s State, f Facts, a client.Answer) Verdict {
 	r, isLate := f.Request, a.Reason.AboutTime()
 	isDivisible := r.Pieces > 1 || r.Series > 1 || r.HasRepeats
@@ -352,7 +368,8 @@ func witnessesFor(s State, r payload.Shape) int {
 }
 
 // reasonBelowBoundary returns the drop reason for the samples up to a boundary. An unrecognized error counts as too
-// old, so that the log holds the samples for a replay.
+// old, so that the log holds the samples for a replay. Otherwise the reason is the storage's, except that out-of-order
+// samples count as unconfirmed after an uncertain attempt, which may have stored them.
 func reasonBelowBoundary(s State, a client.Answer) string {
 	if !a.Reason.AboutTime() {
 		return string(client.TooOld)
@@ -364,6 +381,10 @@ func reasonBelowBoundary(s State, a client.Answer) string {
 // searchSeries continues the search within a single piece, by job and by series. Single samples may end the search
 // early if a wrong guess loses nothing that the source would have delivered: either the destination keeps the good
 // samples, or it refuses a whole batch for its timestamps.
+//
+// isSettled means that the series were refused in this way before, and no new search is due. They are then divided by
+// series again only if probes show that some are accepted by now (mayHaveChanged). isWholeBatch means that a batch
+// which is not narrowed is newly refused for its timestamps.
 func searchSeries(s State, f Facts, a client.Answer) Verdict {
 	r, isSettled := f.Request, isKnown(s, a) && !s.IsSearchDue
 	isWholeBatch := a.Reason.AboutTime() && s.Phase != Narrowed && !isKnown(s, a) && !r.IsRegrouped && r.Series > SinglesMany
@@ -393,7 +414,8 @@ func searchSeries(s State, f Facts, a client.Answer) Verdict {
 	return giveUp(s, a, r.Series == 1 || s.Class == classOf(a))
 }
 
-// classOf returns the class under which the series of a refused request are remembered.
+// classOf returns the class under which the series of a refused request are remembered: Late if they were refused for
+// their timestamps, and otherwise Bad.
 func classOf(a client.Answer) Class {
 	if a.Reason.AboutTime() {
 		return Late
