@@ -25,8 +25,8 @@ func (e *Egress) AwaitChanges(ctx context.Context) error {
 	}
 }
 
-// takeAwaiting removes and returns the channels of the pending AwaitChanges calls. The caller closes them once it has
-// applied the changes.
+// takeAwaiting removes and returns the channels on which AwaitChanges calls are blocked. The caller closes them once it
+// has started and stopped the deliveries according to the current state and configuration.
 func (e *Egress) takeAwaiting() []chan struct{} {
 	e.mu.Lock()
 	defer e.mu.Unlock()

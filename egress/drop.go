@@ -77,6 +77,7 @@ func (e *Egress) MakeRoom(ctx context.Context, bytes, limit uint64) error {
 	return e.drop(ctx, DroppedFull, to, names...)
 }
 
+// findDestination returns a destination from the replicated state, or an error that lists the existing names.
 func (e *Egress) findDestination(name string) (fsm.Destination, error) {
 	dest, ok := e.options.State.Destination(name)
 	if ok {
@@ -120,8 +121,9 @@ func (e *Egress) drop(ctx context.Context, reason string, to uint64, names ...st
 	return all.Wait()
 }
 
-// haltLanes halts the deliveries whose cursors a drop moves. It halts them concurrently, because each may wait for a
-// request in flight. A lane that is created meanwhile gets no delivery, because the caller holds startStop.
+// haltLanes stops the deliveries whose cursors are about to be moved past dropped samples, and waits for them. It stops
+// them concurrently, because each may wait for a request in flight. A lane that is created meanwhile gets no delivery,
+// because the caller holds the lock startStop, without which none is started.
 func (e *Egress) haltLanes(what cursor.Drop) {
 	var all sync.WaitGroup
 	for _, lane := range what.Lanes() {

@@ -22,7 +22,8 @@ const (
 	overtakeAge, overtakeGain = 30 * time.Second, 3 * time.Second
 	// overtakeMargin is the safety factor on the estimated time to deliver an overtaken backlog.
 	overtakeMargin = 2
-	// liveLate is how long beyond the deadline a live batch may wait until overtaken parts yield the link to it.
+	// liveLate is how long beyond the deadline a live batch may wait until overtaken parts and the lane of late batches
+	// yield the link to it.
 	liveLate = 3 * time.Second
 	// hurryFor is how long after a jump batches do not wait for the deadline: about until each series has a fresh
 	// sample.
@@ -111,8 +112,10 @@ func (d *delivery) watchBacklog(ctx context.Context, sender *send.Sender) error 
 }
 
 // startWindowTest starts to test whether the storage has the out-of-order window that is needed before the cursor jumps
-// over the backlog. It does so by resending delivered samples. Like planJump, it returns nil unless the jump may
-// proceed. After a failed test, no new one starts before d.testAgain, because each test interrupts delivery.
+// over the backlog. It does so by resending delivered samples. If they are accepted and the jump is still advisable, it
+// returns the window that the jump needs by now, and leaves the test in d.windowTest to be finished. Otherwise it
+// returns nil, and may give a reason for the status. After a failed test, no new one starts before d.testAgain, because
+// each test interrupts delivery.
 func (d *delivery) startWindowTest(ctx context.Context, sender *send.Sender, need *probe.Need) (_ *probe.Need, whyNot string, err error) {
 	if time.Now().Before(d.testAgain) {
 		return nil, probe.NotConfirmed, nil
@@ -147,9 +150,10 @@ func (d *delivery) lag(ctx context.Context, dest *fsm.Destination) (time.Duratio
 	return d.raft.Now().Sub(time.UnixMilli(first.Time)) - d.target.Queue.deadline(), first
 }
 
-// recordLag tells the gate whether live samples are delayed, so that the backlogs which newest_first has jumped over
-// (overtaken parts) leave the link to them. It allows another jump, by clearing d.jumpedAt, once the backlog is
-// delivered or a new outage has started.
+// recordLag tells the gate whether live samples are delayed although the destination accepts them. Two kinds of lanes
+// then leave the link to them: the backlogs that newest_first has jumped over (overtaken parts), and the lane of late
+// batches. It also allows another jump, by clearing d.jumpedAt, once the backlog is delivered or a new outage has
+// started.
 func (d *delivery) recordLag(ctx context.Context) {
 	dest, _ := d.raft.State.Destination(d.lane.Destination)
 	lag, _ := d.lag(ctx, &dest)
@@ -183,6 +187,9 @@ func (d *delivery) isFarBehind(lag time.Duration, first *backlog.Batch) bool {
 // plus the estimated time to deliver the backlog with a safety margin. Otherwise it returns nil, with a reason for the
 // status if something prevents the jump. A jump cannot be undone, so it requires a measured speed, and no group may be
 // failing. Below feature level 3, some nodes may be unable to read the command.
+//
+// In the calculation, own is the number of samples that the common lane itself still has to deliver, and spare is the
+// speed, in samples per second, that is left for them beside the arriving samples.
 func (d *delivery) planJump(ctx context.Context) (need *probe.Need, whyNot string) {
 	state, now := d.raft.State, d.raft.Now().UnixMilli()
 	reach, whyNot := d.reach()
@@ -312,11 +319,14 @@ func (d *delivery) awaitOvertaken(ctx context.Context, newest int64) error {
 	}
 }
 
-// isCatchingUp reports whether the common lane has a backlog itself, as after a second outage. Delivering it moves the
-// storage's newest sample forward in leaps, so it needs a confirmed window, as a jump does.
+// isCatchingUp reports whether the common lane has a backlog itself, as after a second outage, while an older backlog
+// that newest_first has jumped over (an overtaken part) is still waiting. Delivering the newer backlog moves the
+// storage's newest sample forward in leaps, which could make the older one too old. So the caller then relies only on
+// as much of the out-of-order window as tests have confirmed, and waits for the overtaken part otherwise.
 //
 // It returns false if waiting would not help, because the overtaken part fails while other lanes succeed. It also
-// returns false before a new leader's first request, which is needed to find that out.
+// returns false before a new leader's first request, which is needed to find that out, and if the window cannot be
+// tested.
 func (d *delivery) isCatchingUp(ctx context.Context, dest *fsm.Destination) bool {
 	if !d.canConfirm() || !d.health.Report().IsTried {
 		return false
@@ -336,7 +346,8 @@ func (e *Egress) firstBatchAfter(ctx context.Context, index uint64) (*backlog.Ba
 
 // describeOvertaken returns, for the status, the size and time range of the backlog that newest_first has jumped over
 // and not yet delivered, or nil if there is none. It reads only the state and the log, so it works on followers as
-// well.
+// well. From and To enclose the period that is missing from the storage, and FreshTo is the time up to which the newer
+// samples have been delivered.
 func (e *Egress) describeOvertaken(dest *fsm.Destination) *Overtaken {
 	parts := dest.Overtaken()
 	if len(parts) == 0 {

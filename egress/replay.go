@@ -189,7 +189,8 @@ func (e *Egress) StartReplay(ctx context.Context, plan *ReplayPlan) (err error) 
 }
 
 // OldestHeld returns the timestamp of the oldest sample in the first batch that the log holds because the destination
-// refused samples as too old. It returns the zero time if that is not known.
+// refused samples as too old. It returns the zero time if that is not known. The log keeps such batches until an
+// operator replays them, and the timestamp shows how large an out-of-order window the storage needs for that.
 func (e *Egress) OldestHeld(dest *fsm.Destination) time.Time {
 	held := dest.Held()
 	if held.Samples == 0 {
@@ -209,7 +210,8 @@ func (e *Egress) OldestHeld(dest *fsm.Destination) time.Time {
 	return oldest
 }
 
-// ReplayError says why the replay to a destination makes no progress. Only the leader knows that.
+// ReplayError returns why a replay, which sends batches to a destination again, is failing. It returns an empty text if
+// the replay is not failing, if there is none, or if this node is not the leader.
 func (e *Egress) ReplayError(name string) string {
 	d := e.currentDelivery(backlog.ReplayLane(name))
 	if d == nil {

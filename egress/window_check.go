@@ -44,7 +44,9 @@ func (e *Egress) CheckLate(ctx context.Context, name, tenant string, at time.Tim
 	return check.run(ctx, at)
 }
 
-// ProbeLate is CheckLate without a cluster, for a destination that has accepted a newer sample from Probe.
+// ProbeLate tests whether a destination accepts a tenant's sample with timestamp at after it has received a newer one,
+// which requires an out-of-order window. It needs no cluster, and sends directly to the destination. The caller must
+// first have sent the newer sample with Probe. An error means that the test was inconclusive.
 func ProbeLate(ctx context.Context, d Destination, tenant string, at time.Time) (LateCheck, error) {
 	c, err := d.newClient("highlander-doctor", nil, nil, nil)
 	if err != nil {
