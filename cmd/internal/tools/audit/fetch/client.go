@@ -73,6 +73,7 @@ func (e Endpoint) Parse() (*url.URL, error) {
 	return base, nil
 }
 
+// newClient returns a client for an endpoint, with the credentials and TLS settings of its ConfigFile.
 func newClient(ctx context.Context, e Endpoint) (*client, error) {
 	base, err := e.Parse()
 	if err != nil {
@@ -237,6 +238,7 @@ func (c *client) doOnce(ctx context.Context, r request) (*http.Response, error) 
 	return nil, &statusError{response.StatusCode, errorText(text), time.Duration(retryAfter) * time.Second}
 }
 
+// decompress returns the body of a response, decompressed if it is gzipped.
 func decompress(response *http.Response) (io.Reader, error) {
 	if response.Header.Get("Content-Encoding") != "gzip" {
 		return response.Body, nil
@@ -298,11 +300,13 @@ func (c *client) explain(err error) error {
 		"configuration, and name it with %s", c.name, err, c.ConfigFlag)
 }
 
+// hasStatus reports whether err is an HTTP response with one of these status codes.
 func hasStatus(err error, statuses ...int) bool {
 	var refused *statusError
 	return errors.As(err, &refused) && slices.Contains(statuses, refused.status)
 }
 
+// seconds formats a timestamp in milliseconds as the Unix seconds that the Prometheus API expects.
 func seconds(ms int64) string { return strconv.FormatFloat(float64(ms)/1000, 'f', 3, 64) }
 
 // Pause waits for d, or until ctx is done.

@@ -39,6 +39,8 @@ func IsLimit(err error) bool {
 // memory, which the next series may not reach, so the bound grows again while queries succeed.
 type bound struct{ size atomic.Int64 } // zero means no bound
 
+// isExceededBy reports whether a query of this size, in series or milliseconds, should be divided before it is sent.
+// Nothing exceeds the bound until the storage has refused a query.
 func (b *bound) isExceededBy(size int64) bool {
 	limit := b.size.Load()
 	return limit > 0 && size > limit
@@ -96,6 +98,8 @@ func (s *Storage) divide(ctx context.Context, q Query, found *collection) error 
 	return err
 }
 
+// divideTime runs q as two queries, one for each half of its period, and adds the results to found. Each half may be
+// divided further.
 func (s *Storage) divideTime(ctx context.Context, q Query, found *collection) error {
 	first, second := q, q
 	first.Period.To = (q.Period.From + q.Period.To) / 2
@@ -106,6 +110,8 @@ func (s *Storage) divideTime(ctx context.Context, q Query, found *collection) er
 	return s.divide(ctx, second, found)
 }
 
+// divideSeries runs q as two queries, one for each half of its series, and adds the results to found. Each half may be
+// divided further.
 func (s *Storage) divideSeries(ctx context.Context, q Query, found *collection) error {
 	q.IsNarrow = true // the halves of one metric would have the same selector
 	for half := range slices.Chunk(q.Series, (len(q.Series)+1)/2) {

@@ -55,6 +55,8 @@ func decodeMatrix(body io.Reader, q Query) ([]compare.Series, error) {
 	return m.list, nil
 }
 
+// readField decodes the value of the named field of a query response into m, and skips unknown fields. It handles both
+// the top-level fields and those within "data".
 func (m *matrix) readField(name string) error {
 	switch name {
 	case "status":
@@ -75,6 +77,7 @@ func (m *matrix) readField(name string) error {
 	return m.Decode(new(json.RawMessage))
 }
 
+// readObject reads a JSON object, and calls readField for each key. readField must consume the value.
 func (m *matrix) readObject(readField func(name string) error) error {
 	return m.readAll('{', func() error {
 		token, err := m.Token()
@@ -86,7 +89,8 @@ func (m *matrix) readObject(readField func(name string) error) error {
 	})
 }
 
-// readAll reads an object or an array, which may be null.
+// readAll reads a JSON object or array that starts with opening, and calls readElement to consume each element. It
+// accepts null as empty.
 func (m *matrix) readAll(opening json.Delim, readElement func() error) error {
 	token, err := m.Token()
 	if err != nil || token == nil {
@@ -105,7 +109,8 @@ func (m *matrix) readAll(opening json.Delim, readElement func() error) error {
 }
 
 // readSeries decodes one series of the result, and adds it to m.list unless the query's Name or Keep rejects it, or it
-// has no sample in the period. A native histogram is represented by its count.
+// has no sample in the period. A native histogram is represented by its count. Only a Raw query returns timestamps; for
+// the other forms, the single value is placed at the end of the period.
 func (m *matrix) readSeries() error {
 	var element struct {
 		Metric     map[string]string
@@ -145,8 +150,8 @@ func (m *matrix) readSeries() error {
 	return err
 }
 
-// parseValues parses [[1700000000.5,"1"],…], which is already known to be valid JSON. Decoding it by reflection would
-// take most of a run's time.
+// parseValues parses [[1700000000.5,"1"],…], which is already known to be valid JSON, and returns the samples within p
+// that are not NaN. Decoding it by reflection would take most of a run's time.
 func parseValues(text []byte, p compare.Period) ([]compare.Sample, error) {
 	samples := make([]compare.Sample, 0, bytes.Count(text, []byte(`"`))/2)
 	for {
@@ -173,6 +178,7 @@ func milliseconds(seconds float64) int64 { return int64(math.Round(seconds * 100
 // histogramCount is the time and the count of a native histogram.
 type histogramCount compare.Sample
 
+// UnmarshalJSON decodes a [time, histogram] pair of a query response, and keeps only the time and the count.
 func (h *histogramCount) UnmarshalJSON(text []byte) error {
 	var seconds float64
 	var histogram struct {

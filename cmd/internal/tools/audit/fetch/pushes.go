@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// ReadRules finds out which metrics may have been pushed to the server. If a proxy denies access to the endpoints
-// needed for that, no metric counts as pushed.
+// ReadRules reads the server's flags and recording rules, so that MayBePushed can tell which metrics may have been
+// pushed to it. If a proxy denies access to these endpoints, that is not an error, and no metric counts as pushed.
 func (s *Server) ReadRules(ctx context.Context) error {
 	err := s.readRules(ctx)
 	refused, isRefused := errors.AsType[*statusError](err)

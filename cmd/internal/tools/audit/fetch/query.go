@@ -19,6 +19,7 @@ const (
 	Instant             // the series that a dashboard shows at the end of the period: those that no stale marker has ended
 )
 
+// resultType returns the resultType with which the Prometheus API answers a query of this form.
 func (f Form) resultType() string {
 	if f == Raw {
 		return "matrix"

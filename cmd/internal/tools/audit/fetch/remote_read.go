@@ -104,6 +104,7 @@ func (s *Server) readOnce(ctx context.Context, r Read) ([]compare.Series, error)
 	return list, err
 }
 
+// encode returns the snappy-compressed remote read request for r, which asks for a stream of chunks.
 func (r *Read) encode() ([]byte, error) {
 	types := map[labels.MatchType]prompb.LabelMatcher_Type{
 		labels.MatchEqual: prompb.LabelMatcher_EQ, labels.MatchNotEqual: prompb.LabelMatcher_NEQ,
@@ -249,8 +250,8 @@ func addSample(series *compare.Series, s compare.Sample) {
 }
 
 // addHistogram adds the native histogram at the iterator to series: its count as the sample to compare, and its
-// encoding for a refill. It skips histograms that r excludes, and passes the series to r.OnCustomBuckets if custom
-// buckets are the reason.
+// encoding for a refill. It skips all histograms unless r.Histograms is set. Without r.CustomBuckets, the server sends
+// those with custom buckets as classic histograms, so it skips these too, and passes their series to r.OnCustomBuckets.
 func (c *chunkReader) addHistogram(r *Read, series *compare.Series, kind chunkenc.ValueType) error {
 	if !r.Histograms && r.CustomBuckets || !r.Period.Has(c.iterator.AtT()) {
 		return nil

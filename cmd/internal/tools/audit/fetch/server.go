@@ -149,7 +149,8 @@ func (s *Server) LabelValues(ctx context.Context, name string, p compare.Period,
 // agentText matches the errors with which an agent refuses a read and a query.
 var agentText = regexp.MustCompile(`WAL-only storage|Prometheus Agent`)
 
-// explain is client.explain, with a message of its own for a Prometheus in agent mode.
+// explain adds the server's URL and the remedy to an error. It recognizes a Prometheus in agent mode, and leaves other
+// errors to client.explain.
 func (s *Server) explain(err error) error {
 	var refused *statusError
 	if errors.As(err, &refused) && agentText.MatchString(refused.text) {

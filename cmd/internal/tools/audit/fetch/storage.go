@@ -66,7 +66,9 @@ func NewStorage(ctx context.Context, e Endpoint, tenant Tenant) (*Storage, error
 // Name returns the storage's URL without secrets.
 func (s *Storage) Name() string { return s.name }
 
-// Query returns samples of the storage. It divides a query that exceeds a limit.
+// Query returns what the storage has for q. It divides a query that exceeds a limit, and joins the results. Series that
+// do not match s.Only are omitted. If the storage returns each of its internal copies (IsReplicated), equal samples are
+// returned once.
 func (s *Storage) Query(ctx context.Context, q Query) ([]compare.Series, error) {
 	q.Series = slices.Clone(q.Series)
 	slices.SortFunc(q.Series, func(a, b labels.Labels) int { // so that the halves have narrow selectors
@@ -130,7 +132,8 @@ func (s *Storage) queryOnce(ctx context.Context, q Query) ([]compare.Series, err
 	return list, err
 }
 
-// explain is client.explain, with remedies for a missing tenant, a URL without a query API, and a query limit.
+// explain adds the storage's URL and the remedy to an error. It recognizes a missing tenant, a URL without a query API
+// and a query limit, and leaves other errors to client.explain.
 func (s *Storage) explain(err error) error {
 	text := strings.ToLower(err.Error())
 	switch {
