@@ -94,7 +94,9 @@ func (g *Group) findCopies(ctx context.Context, s *Server, p compare.Period) (co
 	return copies, err
 }
 
-// ownCopies returns the copies that were written to the storage, and matchers that exclude the others.
+// ownCopies returns the copies that were written to the storage, and matchers that exclude the others from later
+// queries. It recognizes them by the tenant label that Thanos' receivers add, or else by their lack of a replica label.
+// The matchers are nil if there is nothing to exclude.
 //
 // A Thanos Querier returns all tenants and, through sidecars, the servers' own databases. A comparison of the servers
 // with their own databases would show no gaps.
@@ -151,8 +153,10 @@ func (g *Group) thanosTenantAmong(copies []storedCopy) string {
 	}
 }
 
-// learnFrom treats the copies with the fewest added labels as the group's own, and records their added labels and
-// period. The other copies have arrived by another path.
+// learnFrom treats the copies with the fewest added labels as the group's own; the others have arrived by another path.
+// From these it records which labels the storage adds, and when the group is stored (StoredIn). A tenant label reveals
+// Thanos, which may return each sample from several receivers (IsReplicated). If Thanos has also kept the replica
+// label, it stores every server's samples (KeepsReplicas).
 func (g *Group) learnFrom(copies []storedCopy) {
 	fewest := slices.MinFunc(copies, func(a, b storedCopy) int { return len(a.added) - len(b.added) })
 	g.IsInStorage = true
@@ -191,6 +195,7 @@ func (s *Server) someSeries(ctx context.Context, p compare.Period) ([]compare.Se
 	return list[:min(len(list), probeSeries)], err
 }
 
+// add records the names and values in set as labels that the storage adds.
 func (a addedLabels) add(set map[string]string) {
 	for name, value := range set {
 		if a[name] == nil {
@@ -200,6 +205,7 @@ func (a addedLabels) add(set map[string]string) {
 	}
 }
 
+// haveCommonTime reports whether two series have a sample with the same timestamp.
 func haveCommonTime(a, b *compare.Series) bool {
 	for i, k := 0, 0; i < len(a.Samples) && k < len(b.Samples); {
 		switch cmp.Compare(a.Samples[i].T, b.Samples[k].T) {

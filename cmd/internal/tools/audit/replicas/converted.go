@@ -18,6 +18,8 @@ type convertedMetrics struct {
 	names map[string]bool
 }
 
+// add records the metric of a native histogram that a read has skipped because the server sends it as a classic
+// histogram. It keeps at most convertedMax names.
 func (c *convertedMetrics) add(series *compare.Series) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -29,6 +31,7 @@ func (c *convertedMetrics) add(series *compare.Series) {
 	}
 }
 
+// list returns the names of the native histograms that the server sends as classic ones, in no order.
 func (c *convertedMetrics) list() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

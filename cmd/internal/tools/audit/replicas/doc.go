@@ -30,6 +30,9 @@
 //   - added labels: the labels that the storage itself adds to every series, as Thanos does.
 //   - copy: a stored series that has all labels of a server's series, and possibly more.
 //   - site: a separate installation that only looks like a replica; its series are stored alongside the others'.
+//   - route: a server's group and tenant in the cluster, and the tenant under which the storage is queried.
+//   - probe: a period of a few minutes in which the storage is searched for some series of the group.
+//   - locate: to find out how a group appears in the storage, once per run; LocatedAt is the present for that run.
 //   - delay: how far the timestamps that an exporter sets lag behind its scrapes.
 //   - weight: the memory that series need, in units of one float sample.
 //   - refill: a run that sends the storage the samples that only the servers have.

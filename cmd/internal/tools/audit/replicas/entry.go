@@ -82,6 +82,7 @@ func indexesOf(count int, is func(i int) bool) (indexes []int) {
 	return indexes
 }
 
+// hostOf returns the host and port of a URL, or address itself if it cannot be parsed.
 func hostOf(address string) string {
 	if parsed, err := (fetch.Endpoint{URL: address}).Parse(); err == nil {
 		return parsed.Host

@@ -43,7 +43,9 @@ type Group struct {
 }
 
 // Locate finds out how the group appears in the storage, and must be called before any read. It returns the group, or
-// several groups that replace it if the servers turn out to belong to different sites.
+// several groups that replace it if the servers turn out to belong to different sites. It sets how far back the servers
+// have samples, when they have last scraped, which labels the storage adds, its deduplication interval, and the
+// external labels in which the servers differ.
 func (g *Group) Locate(ctx context.Context, p compare.Period) ([]*Group, error) {
 	g.LocatedAt = g.options.Now().UnixMilli()
 	if err := g.findOldest(ctx); err != nil {

@@ -63,7 +63,8 @@ func (s *Server) SeriesOf(read labels.Labels) compare.Series {
 	return series
 }
 
-// externalUp returns the labels of an `up` series that has only the external labels.
+// externalUp returns the labels of an `up` series that has only the external labels. Running the rules on it shows what
+// they do to the labels that all series of the server share.
 func (s *Server) externalUp() labels.Labels {
 	return labels.NewBuilder(labels.FromMap(s.Config.Global.ExternalLabels)).Set(model.MetricNameLabel, "up").Labels()
 }
@@ -147,7 +148,8 @@ func (g *Group) nameOfStored(stored labels.Labels) labels.Labels {
 	return b.Labels()
 }
 
-// NewReadOf returns a read of exactly these series.
+// NewReadOf returns a read of exactly the series in list, identified by their own labels. It omits those that a rule
+// drops.
 func (s *Server) NewReadOf(p compare.Period, list []compare.Series) fetch.Read {
 	isWanted := map[uint64]bool{}
 	var sets []labels.Labels

@@ -32,6 +32,7 @@ type labelPair struct {
 // labelNames is one name, or a list of them.
 type labelNames []string
 
+// UnmarshalYAML accepts a single label name as well as a list.
 func (n *labelNames) UnmarshalYAML(node *yaml.Node) error {
 	if node.Kind == yaml.ScalarNode {
 		*n = labelNames{node.Value}
@@ -63,7 +64,8 @@ func DefaultNode(destination string) *Node {
 	return n
 }
 
-// ParseNode reads the configuration that a node shows.
+// ParseNode parses the YAML configuration that a running node shows, and keeps the named destination and the settings
+// for grouping servers.
 func ParseNode(shown, destination string) (*Node, error) {
 	var parsed struct {
 		Sources     sources

@@ -40,8 +40,8 @@ func (s *Server) findLastScrapes(ctx context.Context) error {
 	return nil
 }
 
-// latestTime returns the time of the servers' last scrape if they have stopped scraping, and otherwise the
-// time of the run.
+// latestTime returns the newest time at which the storage can be expected to have the group. That is the time of the
+// run, or just after the servers' last successful scrape if that was at least a minute earlier.
 func (g *Group) latestTime() int64 {
 	var last int64
 	for _, s := range g.Servers {

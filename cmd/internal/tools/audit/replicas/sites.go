@@ -10,11 +10,12 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
 )
 
-// splitSites returns a group for each site among the servers.
+// splitSites returns a group for each site among the servers, or just g if they are all replicas. A server whose labels
+// are not stored joins the site with the most similar labels.
 //
 // Two sites may have the same host names, and differ only in an external label that is not a group label. They look
-// like a pair in which a new label has reached only one server. The difference is that such a pair has only one version
-// stored at a time.
+// like a pair in which a new label has reached only one server. The difference is that only one server of a pair is
+// stored at a time, whereas two sites are stored at the same time.
 func (g *Group) splitSites(ctx context.Context, p compare.Period) ([]*Group, error) {
 	kinds := compare.GroupBy(g.Servers, func(s *Server) string { return s.commonLabels().String() })
 	if len(kinds) == 1 {

@@ -15,7 +15,8 @@ import (
 // NAME_bucket.
 const rangeLabel = "vmrange"
 
-// missingHistograms returns the label sets of the native histograms in a list of which no sample is stored.
+// missingHistograms returns the label sets of the native histograms in a list of which no sample is stored. The storage
+// may have split them into several series under other names.
 func missingHistograms(list, stored []compare.Series) (missing []labels.Labels) {
 	samples := compare.ByLabels(stored)
 	for i := range list {
@@ -65,7 +66,8 @@ type moment struct {
 	time   int64
 }
 
-// queryBuckets returns the times at which histograms have a bucket with a range.
+// queryBuckets returns, for each of the native histograms, the times at which the storage has a _bucket series of it
+// with a vmrange label. VictoriaMetrics creates these series when it splits a native histogram.
 func (g *Group) queryBuckets(ctx context.Context, q fetch.Query, histograms []labels.Labels) (map[moment]bool, error) {
 	ofBucket, sets := renamed(histograms, "_bucket")
 	histogramOf := func(bucket labels.Labels) (labels.Labels, bool) {

@@ -55,9 +55,13 @@ type route struct {
 // ID returns the group as the cluster knows it.
 func (r route) ID() fsm.GroupID { return fsm.GroupID{Tenant: r.Tenant, Name: r.Name} }
 
-// routeOf returns the route of a server: its group and tenant in the cluster, and the tenant to query. flag is the
-// value of --tenant. It sets Refusal unless it can tell under which tenant a refill's samples reach the queried one. A
-// verify can still run in that case, but a refill must not.
+// routeOf returns the route of a server: its group and tenant in the cluster, and the tenant to query. The queried
+// tenant is flag (the value of --tenant), or else the one that the destination sets, or else the one that the server
+// sends.
+//
+// A refill writes under the group's tenant in the cluster, so that tenant must lead to the queried one. If no known
+// tenant does, or if the choice among them is unclear, routeOf sets Refusal. A verify can still run in that case, but a
+// refill must not.
 func (n *Node) routeOf(s *Server, flag string) (route, error) {
 	sent, own := n.tenantOf(s.entry), n.ownTenant()
 	r := route{Tenant: sent.Name, Name: s.groupName(&n.Sources)}
