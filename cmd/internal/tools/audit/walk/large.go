@@ -87,8 +87,8 @@ func (w *Window) divide(ctx context.Context, s slice, label string) (parts [][]*
 	return parts, nil
 }
 
-// divideByAnyLabel divides by the label that has the most values. The series of a histogram stay together. It returns s
-// as a single part, however large, if no label can divide it.
+// divideByAnyLabel splits s into parts by the label that has the most values, and returns the matchers of each part.
+// The series of a histogram stay together. It returns s as a single part, however large, if no label can divide it.
 func (w *Window) divideByAnyLabel(ctx context.Context, s slice) ([][]*labels.Matcher, error) {
 	const examplesMax = 2000
 	var examples []labels.Labels

@@ -63,7 +63,8 @@ func (w *Window) CheckOverview(ctx context.Context, use UseResult) error {
 	return use(ctx, result)
 }
 
-// doubtsOf returns the instances whose other series may rule out sending the samples that seem to be missing.
+// doubtsOf returns the instances with a finding that the compared series alone cannot settle. The missing samples come
+// from a standby, or belong to a histogram, and other series of the same scrapes may rule out sending them.
 func doubtsOf(result compare.Result) map[string]bool {
 	instances := map[string]bool{}
 	for _, f := range result.Findings {
@@ -74,7 +75,8 @@ func doubtsOf(result compare.Result) map[string]bool {
 	return instances
 }
 
-// instancesBehindFilter returns some instances for which a checked series was never stored.
+// instancesBehindFilter returns instances for which a checked series seems to have been filtered out, up to about
+// behindFilterMax series in total. The caller compares all series of these instances.
 //
 // Suppose a filter used to drop mode="idle", and that series was chosen to represent its metric. It cannot show whether
 // mode="user" was lost.

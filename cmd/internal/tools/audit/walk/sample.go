@@ -26,7 +26,8 @@ type jobSize struct {
 	others           int // the series of the metrics that this target lacks
 }
 
-// series estimates the job's series: `up` and perTarget for each target, plus the others.
+// series estimates the number of a job's series: `up` and perTarget series for each target, plus the series of metrics
+// that the sampled target does not have (others).
 func (s jobSize) series() int { return s.targets*(1+s.perTarget) + s.others }
 
 // chooseSample returns the sample for a window. It reuses the series of the previous window as long as they exist, so
@@ -60,7 +61,8 @@ type cover struct {
 }
 
 // coverJob chooses series of a job on one server until each metric is covered at all times, or no series are left. It
-// reads the series already chosen, then one target, then all targets.
+// reads the series already chosen, then one target, then all targets. The series go into c.chosen. On the way it
+// updates c.size, from which the job's total number of series is estimated.
 func (w *Window) coverJob(ctx context.Context, c *cover, server int) error {
 	s, ofJob := w.group.Servers[server], fetch.OneOf(model.JobLabel, c.job)
 	metrics, err := s.LabelValues(ctx, model.MetricNameLabel, w.Period, ofJob)
@@ -113,7 +115,8 @@ func (w *Window) steadiestTarget(server int, job string) (instance string, targe
 	return instance, targets
 }
 
-// readUncovered reads the metrics that are not yet fully covered, and returns how many series it has seen.
+// readUncovered reads the matching series of the metrics that are not yet fully covered, and adds those that cover more
+// time to the sample. It returns how many series it has seen.
 func (c *cover) readUncovered(ctx context.Context, s *replicas.Server, matchers ...*labels.Matcher) (int, error) {
 	if len(c.uncovered) == 0 {
 		return 0, nil
@@ -126,8 +129,9 @@ func (c *cover) readUncovered(ctx context.Context, s *replicas.Server, matchers 
 	return c.read(ctx, s, s.NewRead(span, append(matchers, ofMetrics)...))
 }
 
-// read offers each series of a read to the cover. It holds one series at a time, and decodes only the series of
-// uncovered metrics. It returns the number of series in the response, which serves to estimate the job's size.
+// read runs a read, and adds each series to the sample that covers more time of its metric. It holds one series at a
+// time, and decodes only the series of uncovered metrics. It returns the number of series in the response, which serves
+// to estimate the job's size.
 func (c *cover) read(ctx context.Context, s *replicas.Server, read fetch.Read) (seen int, err error) {
 	name := read.Name
 	read.Name = func(set labels.Labels) (compare.Series, bool) {

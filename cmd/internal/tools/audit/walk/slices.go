@@ -57,11 +57,14 @@ type slice struct {
 	withheld    map[compare.Scrape]compare.Kind // by the other parts
 }
 
+// matchers returns the matchers for the slice's instances and, if it is one part of a large instance, for that part.
 func (s *slice) matchers() []*labels.Matcher {
 	return append(slices.Clone(s.part), fetch.OneOf(model.InstanceLabel, s.instances...))
 }
 
-// compareSlice reads, compares and judges a slice. It returns fetch.ErrTooMuch if the slice is too large.
+// compareSlice reads a slice with its margins from the servers and the storage, compares it, and has the judge decide
+// on its absences. It returns fetch.ErrTooMuch if the slice is too large. In either case, the weight that it has read
+// adjusts the size of the next slices.
 func (w *Window) compareSlice(ctx context.Context, s slice) (compare.Result, error) {
 	seen := w.withMargin(s.period, w.Site.Margin())
 	servers, weight, err := w.readSlice(ctx, s, seen)
