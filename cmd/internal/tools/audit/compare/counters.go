@@ -14,8 +14,8 @@ const precision = 1e-11
 // isLower reports whether a is below b by more than a storage's rounding explains.
 func isLower(a, b float64) bool { return a < b-precision*math.Abs(b) }
 
-// isCounter reports whether a series is named like a counter, and no server's samples show it to be a gauge. After a
-// real reset, the value is much lower than before.
+// isCounter reports whether a series is named like a counter, and no server's samples show it to be a gauge. A slight
+// decrease shows a gauge, because a counter that is really reset falls much further.
 func (x *series) isCounter() bool {
 	if !x.traits.Has(holes.Counter) {
 		return false
@@ -30,7 +30,8 @@ func (x *series) isCounter() bool {
 	return true
 }
 
-// showsFall reports whether the server's own samples decrease between from and to, or right next to them.
+// showsFall reports whether the server's own samples decrease between from and to, or right next to them. If so, a
+// decrease of the counter at that time is a real reset, and not the result of mixing two servers.
 func (v *version) showsFall(from, to int64) bool {
 	first, _ := search(v.Samples, from)
 	last, _ := search(v.Samples, to)
@@ -169,9 +170,9 @@ func (x *series) hasOwnValues() bool {
 	return p != nil && p.hasOwnValues
 }
 
-// countersDiffer reports whether two servers' values of any counter of the target are more than two scrapes apart.
-// Neither slow scrapes nor normal clock skew explain such a difference. The servers then read different counters, and
-// mixing their scrapes would show resets.
+// countersDiffer reports whether, for any counter of the target, one server's values lie outside the range that the
+// other server has within about two scrapes. Neither slow scrapes nor normal clock skew explain such a difference. The
+// servers then read different counters, and mixing their scrapes would show resets.
 func (c *comparison) countersDiffer(p *plan) bool {
 	for _, x := range slices.Concat(p.series...) {
 		if !x.traits.Has(holes.Counter) || x.traits.Has(holes.MayBeGauge) {
@@ -190,8 +191,9 @@ func (c *comparison) countersDiffer(p *plan) bool {
 	return false
 }
 
-// areFarApart checks a few samples of another server against a counter, and reports whether at least two lie outside
-// its nearby values.
+// areFarApart reports whether other, another server's samples of the same series, seem to come from a different
+// counter. It tries up to eight of them, and at least two must lie outside the range of counter's values at about the
+// same time.
 func areFarApart(counter, other []Sample) bool {
 	const tries, slack = 8, 2
 	other = Within(other, SpanOf(counter))
@@ -213,7 +215,9 @@ const (
 	outside
 )
 
-// compareWithCounter compares a sample with its two neighbours in a counter, and with slack more samples on each side.
+// compareWithCounter returns whether the value of s lies inside or outside the range of a counter's values around the
+// time of s. The range spans the two neighbouring samples, and slack more on each side. The result is incomparable if s
+// has no neighbour on one side, or if the counter has or may have a reset there.
 func compareWithCounter(counter []Sample, s Sample, slack int) position {
 	i, _ := search(counter, s.T)
 	if i == 0 || i == len(counter) {

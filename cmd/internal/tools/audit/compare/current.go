@@ -35,6 +35,7 @@ func (l *Timeline) isInGap(t, interval int64) bool {
 	return !slices.Contains(l.isStored[l.stepOf(t-interval):l.stepOf(t+interval)+1], true)
 }
 
+// timeOf returns the time at which step i begins.
 func (l *Timeline) timeOf(i int) int64 { return l.from + int64(i)*step }
 
 // newTimeline finds the current server of each step: the one with the most votes (see countVotes) at about that time.
@@ -134,7 +135,8 @@ func sumNearby(votes [][]int, reach int) [][]int {
 	return sums
 }
 
-// serverInCharge returns the current server of a step, or another one that scrapes if the current one has stopped.
+// serverInCharge returns the server whose samples belong in step i. That is current, unless another server is scraping
+// while current has been silent for a while, or is the unread server during a gap.
 func (s *Site) serverInCharge(l *Timeline, i, current int) int {
 	silence := int(max(silenceMax, 2*s.interval) / step)
 	isRunning := func(at []bool) bool { return slices.Contains(at[max(i-silence, 0):min(i+2, len(at))], true) }
@@ -225,7 +227,8 @@ func (s *Site) Scraped() (periods []Period) {
 }
 
 // isAuthoritative reports whether everything that a server had at t belongs in the storage, including its alerts and
-// rule results. That is true unless one of its replicas was, or may have been, current at t.
+// rule results. That is true unless one of its replicas was current at t, or may have been because a switchover is
+// near.
 func (s *Site) isAuthoritative(server int, t int64) bool {
 	isReplica := s.areReplica[server]
 	if current := s.CurrentAt(t); isReplica[current] {

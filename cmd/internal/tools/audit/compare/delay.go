@@ -24,9 +24,10 @@ func (v *version) delay() Delay {
 	return v.Delay
 }
 
-// isJustScraped reports whether f is one of the newest samples of a delayed series for which the storage is up to date.
-// A run's period ends in the past to exclude samples in transit, but delayed samples in transit have timestamps before
-// that end. Such a sample is neither a fault nor sent.
+// isJustScraped reports whether f, a sample of a delayed series, was probably scraped so recently that it is still in
+// transit. That is so if f is newer than all stored samples, and the newest stored sample is no older than the delay
+// explains. A run's period ends in the past to exclude samples in transit, but delayed ones have timestamps before that
+// end. Such a sample is neither a fault nor sent.
 func (c *comparison) isJustScraped(x *series, f *fill) bool {
 	delay, storedTo := f.version.delay(), SpanOf(x.stored).To
 	return delay.Max > 0 && f.T >= storedTo && storedTo+delay.Max+delay.Blur() > c.view.Now-ShardsApart

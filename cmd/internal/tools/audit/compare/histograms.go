@@ -143,8 +143,9 @@ func (c *comparison) whyWithholdHistogram(h histogram, at sampleOf) Kind {
 	return reason
 }
 
-// keptIn returns the series that are stored in a period. Scrapes of a server that is not read do not count, because
-// they may have more series than are in view.
+// keptIn returns the series of the histogram that are stored in a period. Scrapes of the unread server do not count,
+// because they may have more series than are in view. It returns nil if the stored samples span too little time to show
+// the whole histogram.
 func (h histogram) keptIn(p Period) (kept histogram) {
 	var span Period
 	for _, x := range h {
@@ -159,6 +160,7 @@ func (h histogram) keptIn(p Period) (kept histogram) {
 	return kept
 }
 
+// hasSample reports whether the server named in at has a sample of the series at exactly that time.
 func (x *series) hasSample(at sampleOf) bool {
 	return slices.ContainsFunc(x.versions, func(v *version) bool { return v.server == at.server && hasTime(v.Samples, at.time) })
 }
@@ -168,6 +170,7 @@ func (h histogram) isWholeAt(at sampleOf) bool {
 	return len(h) > 0 && !slices.ContainsFunc(h, func(x *series) bool { return !x.isSupplied(at) })
 }
 
+// countSupplied returns how many series of the histogram are stored, about to be sent, or legitimately NaN at a scrape.
 func (h histogram) countSupplied(at sampleOf) (count int) {
 	for _, x := range h {
 		if x.isSupplied(at) {

@@ -63,8 +63,10 @@ func (c *comparison) findFills(x *series) {
 	}
 }
 
-// isInHole reports whether the interval of a server's sample is missing from the storage. scrape and isExact are the
-// results of scrapeOf.
+// isInHole reports whether the storage is missing the interval of sample i of v. at is the sample's place. scrape is
+// the plan's decision on the scrape that returned it, or nil, and isExact is set if the sample has that scrape's
+// timestamp. A pushed sample is in a hole unless the storage has one at almost the same time. A sample of a covered
+// scrape is in a hole only if it replaces one that the unread server has lost.
 func (c *comparison) isInHole(v *version, i int, at place, scrape *choice, isExact bool) bool {
 	if v.isPushed {
 		return min(at.before, at.after) > samePush
@@ -106,8 +108,8 @@ func (c *comparison) isHoleByDistance(v *version, i int, at place) bool {
 // isCovered reports whether another server's scrape takes the place of this one. That server then supplies all series.
 func (c *choice) isCovered() bool { return !c.isStored && !c.isChosen && c.withheld == "" }
 
-// isCoveredAt reports whether the scrape that returned the sample at t is covered. Such a sample can lie in a hole only
-// through replacesUnread.
+// isCoveredAt reports whether another server's scrape takes the place of the scrape that returned the sample at t. Such
+// a sample can lie in a hole only if that other server is the unread one (see replacesUnread).
 func (v *version) isCoveredAt(t int64) bool {
 	scrape, _ := v.scrapeOf(t)
 	return scrape != nil && scrape.isCovered()
@@ -129,7 +131,10 @@ func (c *comparison) replacesUnread(v *version, i int, at place) bool {
 	return hasEarlier && hasLater && c.isHoleByDistance(v, i, at)
 }
 
-// whyWithholdSample returns why a sample must not fill a hole, or "" if it may.
+// whyWithholdSample returns why sample i of v must not fill a hole, or "" if it may. scrape is the plan's decision on
+// its scrape, or nil for an alert, a rule result or a pushed sample. Those are taken only from an authoritative server,
+// unless pushed samples are wanted. A standby's scraped sample is withheld if a replica spells the buckets differently,
+// or reached the target without getting this series.
 func (c *comparison) whyWithholdSample(x *series, v *version, i int, scrape *choice) Kind {
 	isAuthoritative := c.isAuthoritative(v.server, v.Samples[i].T)
 	if v.isPushed && !isAuthoritative {

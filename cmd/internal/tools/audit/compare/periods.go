@@ -17,6 +17,7 @@ func AnyContains(periods []Period, p Period) bool {
 	return slices.ContainsFunc(periods, func(other Period) bool { return other.Contains(p) })
 }
 
+// convert copies periods between this package's Period and the identical type of package fsm.
 func convert[To, From Period | fsm.Period](periods []From) (converted []To) {
 	for _, p := range periods {
 		converted = append(converted, To(p))

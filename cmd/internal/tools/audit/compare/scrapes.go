@@ -158,7 +158,8 @@ func (c *comparison) whyWithholdFailure(p *plan, server int, t, interval int64) 
 	return ""
 }
 
-// bordersOwnScrape reports whether a hole has a scrape of this server at one of its edges, or has no edge in view.
+// bordersOwnScrape reports whether the hole around t has one of scrapes, which belong to one server, at an edge, or has
+// no edge in view. A fill from that server then adds no change of server to the stored series.
 func bordersOwnScrape(scrapes []Sample, t int64, at place) bool {
 	if at.before == never && at.after == never {
 		return true
@@ -280,6 +281,7 @@ func countGoodInRow(scrapes []Sample, i, direction int, interval int64) int {
 // isReport reports whether the server itself generates the series for each scrape, as it does `up`.
 func (x *series) isReport() bool { return x.traits.Has(holes.Up | holes.Report) }
 
+// isBucket reports whether the series is a bucket of a classic histogram.
 func (x *series) isBucket() bool { return x.traits.Has(holes.Bucket) }
 
 // spellsDifferently reports whether each of two servers has buckets of the target that the other does not. This happens

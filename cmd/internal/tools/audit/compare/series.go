@@ -141,6 +141,7 @@ func indexOf(samples []Sample, s Sample) int {
 	return i
 }
 
+// hasTime reports whether sorted samples include one at exactly t.
 func hasTime(samples []Sample, t int64) bool {
 	_, found := search(samples, t)
 	return found
@@ -174,6 +175,7 @@ func intervalNear(samples []Sample, i int) int64 {
 	return distances[max(len(distances)-2, 0)]
 }
 
+// timesOf returns the distinct timestamps of sorted samples.
 func timesOf(samples []Sample) []int64 {
 	times := make([]int64, len(samples))
 	for i, s := range samples {

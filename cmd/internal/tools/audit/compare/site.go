@@ -50,7 +50,9 @@ type target struct {
 	stored  []Sample        // its scrapes in the storage
 }
 
-// NewSite finds the targets and the current servers.
+// NewSite builds a site from the `up` series of a period. It finds the targets, which of their scrapes are stored, the
+// scrape intervals, which servers are replicas, and which server was current at each time. Stored scrapes that no
+// server has go to the unread server.
 func NewSite(ups Ups) *Site {
 	s := &Site{servers: len(ups.Servers) + 1, unread: len(ups.Servers), byInstance: map[string][]*target{}}
 	s.scrapedAt = sync.OnceValue(s.indexByTime)
@@ -277,6 +279,7 @@ func (s *Site) targetOf(server int, series *Series) *target {
 	return first
 }
 
+// hasAll reports whether set has all labels of part, with the same values.
 func hasAll(set, part labels.Labels) bool {
 	has := true
 	part.Range(func(l labels.Label) { has = has && set.Get(l.Name) == l.Value })

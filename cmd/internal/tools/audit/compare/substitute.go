@@ -54,8 +54,9 @@ func (a *Absence) LikenessOf(candidate []Sample) Likeness {
 	return SameTimes
 }
 
-// likenessAsCounter rates samples that may come from a server whose disk has since been emptied. That server's counter
-// values lie between those of its replica. Its gauges and its self-scrapes give no evidence.
+// likenessAsCounter rates stored samples that match no server's own, and so may come from a server whose disk has since
+// been emptied. That server's counter values lie between those of its replica, so values in between mean SameValues,
+// and many outside mean Different. Its gauges and its self-scrapes give no evidence, and are rated Possible.
 func (a *Absence) likenessAsCounter(samples []Sample) Likeness {
 	if !a.Series.traits().Has(holes.Counter) {
 		return Possible
@@ -125,8 +126,9 @@ func (x *series) addSubstitute(samples []Sample) {
 	x.stored = all
 }
 
-// reportSubstitutes adds findings for the samples stored under other labels, and then removes them from x.stored. A
-// query sees them as another series, so they cause neither duplicates nor resets in this one.
+// reportSubstitutes adds findings for the samples stored under other labels, and then removes them from x.stored, which
+// leaves those under the current labels (storedToday). A query sees them as another series, so they cause neither
+// duplicates nor resets in this one.
 func (c *comparison) reportSubstitutes(x *series) {
 	if len(x.stored) == len(x.storedToday) {
 		return

@@ -2,8 +2,10 @@ package compare
 
 import "slices"
 
-// findTwice adds findings for stored samples that lie between two consecutive stored scrapes of one server. Samples
-// that are merely close together do not count, because every change of server causes that.
+// findTwice adds findings for intervals that are stored twice: stored samples that lie between two consecutive stored
+// scrapes of one server, or that have the same timestamp and different values. An identical copy of a sample is only
+// Repeated, which is not a fault. Samples that are merely close together do not count, because every change of server
+// causes that.
 func (c *comparison) findTwice(x *series) {
 	if x.versions[0].isPushed { // each server may have had every other push
 		return
@@ -57,7 +59,8 @@ func (c *comparison) findBetween(x *series, v *version) (times []int64) {
 }
 
 // isOfTwoSenders reports whether a stretch of stored samples, which starts and ends with a sample of v, must come from
-// more than one server.
+// more than one server. That is so if no single server has them all, and either v has the regular times of its scrapes,
+// or some server has the second sample.
 //
 // With a flapping alert, or an exporter that sets timestamps, server a may have the times 0, 8 and 16, and b only 0 and
 // 16. All three samples then come from a. If no server has the middle sample, all three may come from a server whose

@@ -74,7 +74,10 @@ type version struct {
 	isPushed       bool
 }
 
-// Compare compares the series of a view, which must lie in the site's period.
+// Compare compares the series of a view, which must lie in the site's period, and returns the findings and the fills.
+// It first chooses the scrapes that fill each target's holes, and then the samples of each series. It withholds those
+// that would make a counter decrease, that a rule or a verdict excludes, or that would leave a histogram incomplete.
+// Finally it reports the rest as missing, along with absences, duplicates and false resets.
 func (s *Site) Compare(view View) Result {
 	c := &comparison{Site: s, view: view, plans: map[*target]*plan{}}
 	c.collect()
@@ -101,7 +104,9 @@ func (s *Site) Compare(view View) Result {
 	return c.result
 }
 
-// collect groups the servers' versions and the stored samples by series.
+// collect builds c.series, with one entry per label set in the storage: each server's version, the current server's
+// first, and the stored samples. It links each scraped version to the plan of its target, and skips series that a rule
+// drops. stored includes the samples of substitutes, and storedToday does not.
 func (c *comparison) collect() {
 	byLabels := map[uint64]*series{}
 	current := c.CurrentAt((c.view.Period.From + c.view.Period.To) / 2)
@@ -191,7 +196,9 @@ func (x *series) isOf(server int) bool {
 	return slices.ContainsFunc(x.versions, func(v *version) bool { return v.server == server && len(v.Samples) > 0 })
 }
 
-// intervalOf returns the interval of a series at one of its samples.
+// intervalOf returns the interval of a series at one of its samples. For a scraped series that is the scrape interval,
+// or the distance between the exporter's timestamps if that is longer. A series without a target has only the distances
+// between its own samples.
 func (c *comparison) intervalOf(v *version, i int) int64 {
 	own := intervalNear(v.Samples, i)
 	switch t := v.Samples[i].T; {
