@@ -55,6 +55,7 @@ func changeBetween(series *compare.Series, stored labels.Labels) (c change) {
 	return c
 }
 
+// key returns a string that is the same for equal changes, for use as a map key.
 func (c change) key() string { return fmt.Sprint([]labelChange(c)) }
 
 // earlierLabels returns the labels that a series had, without those whose values are not known.

@@ -35,10 +35,13 @@
 //   - substitute: a stored series that is a server's series under earlier labels.
 //   - candidate: a stored series that may be a substitute; its likeness says how well its samples match.
 //   - change: how the earlier labels of a series differ from its current ones.
+//   - rewritten label: a label whose earlier value came from a rule that has been removed, and cannot be derived.
+//   - relabelling: a change, with the job and the period in which it was found.
 //   - gap: a period that the cluster lists as lost; the named gap is the one that a run is about.
 //   - skipped gap: a gap whose loss an operator has accepted; also called dismissed.
 //   - ragged edge: the time at each end of a gap in which series stop or resume at different moments.
 //   - side: the minutes just before or after a gap in which the group is stored; it shows what is wanted.
+//   - survey: the reads around the listed gaps, from which the records are made.
 //   - delay: how far the timestamps that an exporter sets lag behind its scrapes.
 //   - loss: the timestamps that a gap has lost of the series with one delay.
 //   - doubtful: absent in or next to a loss, and not stored at both its edges, so that the sides must decide.
@@ -46,5 +49,7 @@
 //     remote write.
 //   - record: what was read about one absence around one loss.
 //   - family: the records of one classic histogram or summary, or of one other series.
+//   - witness: one of a few series per job and metric that are queried to learn what is stored.
+//   - bound: the le label of a bucket, or the quantile label of a summary; Prometheus 3 respells le="1" as le="1.0".
 //   - moment: a period just long enough for a scrape of each target, used to probe the storage.
 package absence

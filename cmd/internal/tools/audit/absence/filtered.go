@@ -95,12 +95,15 @@ func (f *filters) signsOfFilter(ctx context.Context, a *compare.Absence) (signs 
 	return signs, err
 }
 
+// edgeBlur returns the length of a ragged edge: how far apart series may stop or resume around the same loss of
+// samples.
 func (f *filters) edgeBlur() int64 { return raggedEdge(f.interval) }
 
 // momentLength returns the length of a moment: a period long enough for one scrape of each target. Moments start at
 // multiples of this length, so that the absences of a job share their queries.
 func (f *filters) momentLength() int64 { return (f.interval/minute + 1) * minute }
 
+// moment returns the moment with this number. Moments are numbered consecutively from the Unix epoch.
 func (f *filters) moment(number int64) compare.Period {
 	return compare.Period{From: number * f.momentLength(), To: (number + 1) * f.momentLength()}
 }
@@ -148,8 +151,10 @@ func (f *filters) checkWithin(ctx context.Context, a *compare.Absence, signs *fi
 	return nil
 }
 
-// checkWithinShort is checkWithin for an absence of a few minutes, in which no whole moment is far enough from the
-// edges.
+// checkWithinShort checks which metrics of the job are stored at the middle of an absence, and adds what they show to
+// signs. It is for an absence of a few minutes, in which no whole moment is far enough from the edges. If the absence
+// is shorter than two ragged edges and the series is stored afterwards, only a job that is stored without the metric
+// remains a sign of a filter.
 func (f *filters) checkWithinShort(ctx context.Context, a *compare.Absence, signs *filterSigns) error {
 	middle := (a.Lacking.From + a.Lacking.To) / 2
 	metrics, err := f.jobs.storedAt(ctx, a, compare.Period{From: middle, To: middle + 1}.Widen(a.Series.Interval()/2))

@@ -18,6 +18,7 @@ import (
 // metricSet is a set of metric names, as they appear in the storage.
 type metricSet map[string]bool
 
+// has reports whether the set contains the metric name that a series has in the storage.
 func (m metricSet) has(series *compare.Series) bool {
 	return m[series.Labels.Get(model.MetricNameLabel)]
 }
@@ -184,6 +185,7 @@ func (j *jobIndex) hasAny(ctx context.Context, set labels.Labels, p compare.Peri
 	return false, nil
 }
 
+// withName returns set with metric as its metric name.
 func withName(set labels.Labels, metric string) labels.Labels {
 	return labels.NewBuilder(set).Set(model.MetricNameLabel, metric).Labels()
 }

@@ -21,8 +21,9 @@ type presence struct {
 	scraped   compare.Period   // encloses the servers' samples of those series
 }
 
-// findPresence checks whether the group is stored in p. It queries some of the group's own series, because its common
-// labels alone would also match other groups.
+// findPresence returns when the group is stored in p, and from which servers. The result has no times if the group is
+// not stored. It queries some of the group's own series, because the labels that all of them share would also match
+// other groups.
 func findPresence(ctx context.Context, reader Reader, servers int, p compare.Period) (presence, error) {
 	found, err := queryWitnesses(ctx, reader, servers, p, fetch.IsUp)
 	if err != nil || len(found.times) > 0 {
@@ -37,7 +38,9 @@ func findPresence(ctx context.Context, reader Reader, servers int, p compare.Per
 }
 
 // queryWitnesses queries the storage for a few matching series of each job and metric, the witnesses, to learn when the
-// group is stored in p. A server counts as current if it has most of the stored timestamps of its witnesses.
+// group is stored in p. It returns their stored samples (times), their instances, and the period in which the servers
+// have them (scraped). A server counts as current if it has most of the stored timestamps of its witnesses. If no
+// server does, all count as current.
 func queryWitnesses(ctx context.Context, reader Reader, servers int, p compare.Period, matcher *labels.Matcher) (found presence, _ error) {
 	var all []int
 	for server := range servers {

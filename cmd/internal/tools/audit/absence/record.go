@@ -15,10 +15,13 @@ type loss struct {
 	step     int64 // the longest distance between two samples of such a series
 }
 
+// newLoss returns a gap as it affects the series with this delay. interval is the group's longest scrape interval. The
+// loss's step is the longest time between two samples of such a series.
 func newLoss(gap compare.Period, delay compare.Delay, interval int64) loss {
 	return loss{gap: gap, delay: delay, interval: interval, step: max(interval, delay.Blur())}
 }
 
+// isDelayed reports whether the loss is that of series whose timestamps lag behind their scrapes.
 func (l loss) isDelayed() bool { return l.delay.Max > 0 }
 
 // timestamps returns the timestamps that were scraped during the gap.
@@ -98,10 +101,13 @@ type sideRecord struct {
 	isPartlyStored bool // some series of its metric are stored there, and others are left out
 }
 
+// isStoredOnAnySide reports whether the storage has the series on at least one side of the gap.
 func (r *record) isStoredOnAnySide() bool {
 	return slices.ContainsFunc(r.sides, func(s sideRecord) bool { return s.isStored })
 }
 
+// isStoredOnAllSides reports whether the storage has the series on every side that the gap has. It is true if the gap
+// has no side.
 func (r *record) isStoredOnAllSides() bool {
 	return !slices.ContainsFunc(r.sides, func(s sideRecord) bool { return !s.isStored })
 }
@@ -109,6 +115,7 @@ func (r *record) isStoredOnAllSides() bool {
 // family holds the records of all series of a classic histogram or summary, or the record of a single other series.
 type family []*record
 
+// has reports whether is returns true for any series of the family.
 func (f family) has(is func(*record) bool) bool { return slices.ContainsFunc(f, is) }
 
 func absencesOf(records []*record) []*compare.Absence {

@@ -91,8 +91,14 @@ type summary struct {
 	isSkippedByRestart bool // all series that a restart may have affected are stored before the loss and after the gap
 }
 
-// summarize judges each series of a family by the sides alone, and collects what the rules need to treat a histogram as
-// a whole.
+// summarize judges each series of a family by the sides alone (bySides), and collects what the rules need to treat a
+// histogram as a whole:
+//
+//   - hasOtherBuckets: the sides have the histogram with different buckets.
+//   - wouldSendSome: by the sides alone, this run would send some of its series for the gap.
+//   - hasStoppedEarly: some of its series seem filtered, but resume after the gap.
+//   - isSkippedByRestart: every delayed series that a server's restart may have affected is stored before the loss and
+//     after the gap, and so is wanted.
 func (g *gapRecord) summarize(f family) summary {
 	s := summary{bySides: make([]compare.Reason, len(f))}
 	for i, r := range f {
@@ -143,13 +149,15 @@ func (g *gapRecord) reasonBySides(r *record, f family) compare.Reason {
 	return compare.StoredBesideGap
 }
 
+// isFilter reports whether a reason means that a filter drops the series, or may drop it.
 func isFilter(reason compare.Reason) bool {
 	return reason == compare.Filtered || reason == compare.PartlyFiltered
 }
 
 // mayBeFiltered reports whether r may be dropped by a filter that keeps only some series of its metric on a side, such
 // as those of some namespaces. There is no evidence whether a pod that starts within the gap would pass the filter. A
-// pod that ends within the gap is known to pass only if the filter also applied before the gap.
+// pod that ends within the gap is known to pass only if the filter also applied before the gap. side is an index into
+// r.sides, and isStoredBefore is set if the series being judged is stored on the first side.
 func (g *gapRecord) mayBeFiltered(r *record, side int, isStoredBefore bool) bool {
 	if r.sides[side].isStored || !r.sides[side].isPartlyStored {
 		return false
@@ -158,9 +166,9 @@ func (g *gapRecord) mayBeFiltered(r *record, side int, isStoredBefore bool) bool
 	return !isKnownToPass
 }
 
-// hasStoppedEarly reports whether a series that seems filtered resumes at the end of the gap. A pod that ends within
-// the gap cannot resume. If its histogram would otherwise be sent without this bucket, the same bucket of the job's
-// other pods counts instead.
+// hasStoppedEarly reports whether a series that seems filtered is stored in the hour before the loss and resumes at the
+// end of the gap, so that a stuck shard may explain it instead. A pod that ends within the gap cannot resume. If its
+// histogram would otherwise be sent without this bucket, the same bucket of the job's other pods counts instead.
 func (g *gapRecord) hasStoppedEarly(r *record, bySides compare.Reason, whole *summary) bool {
 	return isFilter(bySides) && g.beginsBeforeEnd(r) && (r.isResumed || r.isBucketResumed && whole.wouldSendSome)
 }
@@ -169,9 +177,10 @@ func (g *gapRecord) hasStoppedEarly(r *record, bySides compare.Reason, whole *su
 // it.
 func (g *gapRecord) beginsBeforeEnd(r *record) bool { return r.Lacking.From < g.gap.To }
 
-// mayBeSkippedByRestart reports whether a delayed series is judged by the sides, or is missing timestamps between the
-// end of its loss and the end of the gap. A server that restarted at the end of the gap has not sent those timestamps,
-// because they are older than its start.
+// mayBeSkippedByRestart reports whether r is a delayed series that may have lost more than the gap's own timestamps. A
+// server that restarted at the end of the gap has not sent the timestamps between the end of the loss and the end of
+// the gap, because they are older than its start. This may concern a series that is missing such timestamps, and any
+// that the sides must judge.
 func (g *gapRecord) mayBeSkippedByRestart(r *record) bool {
 	afterLoss := compare.Period{From: g.timestamps().To, To: g.gap.To}
 	return g.isDelayed() && (r.isJudgedBySides || r.Lacking.Overlaps(afterLoss))

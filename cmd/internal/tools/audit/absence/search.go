@@ -38,6 +38,8 @@ func newSearch(reader Reader, facts *Facts, jobs *jobIndex) *search {
 	}
 }
 
+// known returns the label changes that have been found so far. The list only grows, so its length shows whether a
+// search has found more.
 func (s *search) known() relabellings {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -71,8 +73,9 @@ func (s *search) run(ctx context.Context, absences []compare.Absence, seen compa
 
 func jobOfAbsence(a *compare.Absence) string { return a.Series.Job() }
 
-// chooseAbsences returns enough untried absences to cover those of each metric. It prefers long absences and series
-// whose values identify a substitute well.
+// chooseAbsences returns the absences for which to search substitutes: for each job and metric, just enough to span the
+// periods that no earlier search has tried. It prefers long absences and series whose values identify a substitute
+// well.
 func (s *search) chooseAbsences(absences []compare.Absence) (chosen []*compare.Absence) {
 	var untried []*compare.Absence
 	for i := range absences {
@@ -193,6 +196,7 @@ func continuationOf(a *compare.Absence, v *compare.View, isBackward bool) *compa
 	return next
 }
 
+// spanOfAbsences returns the shortest period that encloses all absences.
 func spanOfAbsences(absences []*compare.Absence) (span compare.Period) {
 	for _, a := range absences {
 		span = span.Union(a.Period)
@@ -236,8 +240,10 @@ func (s *search) findRelabellings(ctx context.Context, absences []*compare.Absen
 	return found, nil
 }
 
-// substitutesAmong returns the candidates that are substitutes. All candidates must have the same change, which is
-// accepted only if it explains most of the series for which there is evidence.
+// substitutesAmong returns the candidates that are substitutes. All candidates must have the same change. If more of
+// them contradict the absent series (Different) than match its values, the change is rejected. Otherwise one match in
+// values or timestamps confirms it for all that do not contradict. Without any match, each candidate is checked on its
+// own.
 func (s *search) substitutesAmong(ctx context.Context, candidates []*candidate) ([]*candidate, error) {
 	count := map[compare.Likeness]int{}
 	for _, c := range candidates {
@@ -264,8 +270,10 @@ func (s *search) substitutesAmong(ctx context.Context, candidates []*candidate) 
 }
 
 // isSubstituteWithoutValues reports whether a candidate is a substitute when its values give no evidence, as with
-// alerts, or gauges from a server whose disk was emptied. Sending samples twice cannot be undone, so the candidate is
-// accepted unless something else explains it.
+// alerts, or gauges from a server whose disk was emptied. A change that is already known for that time is always
+// accepted. Sending samples twice cannot be undone, so any other is accepted too, unless something else explains the
+// candidate. A rewritten label suggests another alert or pod. A label that may be external suggests another site, if
+// the job is still being written with the candidate's labels.
 func (s *search) isSubstituteWithoutValues(ctx context.Context, c *candidate) (bool, error) {
 	if s.found.has(c.change, c.absence.Period) {
 		return true, nil

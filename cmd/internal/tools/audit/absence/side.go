@@ -37,8 +37,8 @@ func (s *side) at(p compare.Period) *side {
 	}
 }
 
-// withDelay returns the side to use for series with delay d. It does not overlap the timestamps lost in the gap, and is
-// long enough for two samples.
+// withDelay returns this side shifted into the past for series with delay d, whose timestamps are older than their
+// scrapes. The result does not overlap the timestamps lost in the gap, and is long enough for two samples.
 func (s *side) withDelay(d compare.Delay, gap compare.Period) *side {
 	if d.Max == 0 {
 		return s
@@ -66,7 +66,7 @@ func (s *side) isLongEnough(length int64) bool {
 	return length > 0 && length >= min(minute, s.Length()-2*s.interval)
 }
 
-// findStored returns the absences whose series the storage has here.
+// findStored returns, for each absence, whether the storage has a sample of its series within this side.
 func (s *side) findStored(ctx context.Context, absences []*compare.Absence) (map[*compare.Absence]bool, error) {
 	stored, err := queryLast(ctx, s.reader, s.Period, seriesOf(absences))
 	isStored := map[*compare.Absence]bool{}
@@ -96,6 +96,7 @@ func (s *side) compareMetrics(ctx context.Context, absences []*compare.Absence) 
 	return nil
 }
 
+// metricOf returns what this side shows of the job and metric of a, or nil if compareMetrics has not read that yet.
 func (s *side) metricOf(a *compare.Absence) *metricOnSide { return s.metrics[a.Series.JobMetric()] }
 
 // surveyJob records whether most metrics of the job of a are missing from the storage. If so, the job is dropped or
@@ -125,8 +126,9 @@ func (s *side) surveyJob(ctx context.Context, a *compare.Absence) error {
 // surveyBatch is the number of series that a survey holds at once.
 const surveyBatch = 5000
 
-// surveyMetrics compares servers and storage for all series of the absences' metrics. The absences must
-// belong to one job.
+// surveyMetrics reads all series of the absences' metrics from the servers, and checks which of them are stored on this
+// side. It caches the result per metric in s.metrics, and per series in s.isMissing. The absences must belong to one
+// job.
 func (s *side) surveyMetrics(ctx context.Context, absences []*compare.Absence) error {
 	job, found := absences[0].Series.Job(), map[string]*metricOnSide{}
 	for _, a := range absences {

@@ -44,6 +44,7 @@ func reviseBucketsOfUnread(ctx context.Context, reader Reader, findings []compar
 	return nil
 }
 
+// hasBound reports whether a series is a bucket of a classic histogram or a quantile of a summary.
 func hasBound(s *compare.Series) bool { return slices.ContainsFunc(boundLabels, s.Labels.Has) }
 
 // spellings has the hashes of stored buckets, by hashInAnySpelling.
@@ -87,6 +88,7 @@ func (s spellings) hasOther(bucket *compare.Series) bool {
 // hashInAnySpelling returns the same hash for series that differ only in how their bound is written.
 func hashInAnySpelling(set labels.Labels) uint64 { return spellAsPrometheus3(set).Hash() }
 
+// spellAsPrometheus3 returns set with its bound written as Prometheus 3 writes it, such as le="1.0" for le="1".
 func spellAsPrometheus3(set labels.Labels) labels.Labels {
 	b := labels.NewBuilder(set)
 	for _, name := range boundLabels {

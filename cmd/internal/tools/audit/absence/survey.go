@@ -32,8 +32,10 @@ func newSurvey(reader Reader, facts *Facts, jobs *jobIndex, gaps *Gaps) *survey 
 	}
 }
 
-// examine reads everything that the rules need to judge the absences that a loss may concern. It returns the record of
-// the gap, and those of the absences, grouped by family.
+// examine reads everything that the rules need to judge the absences that a loss may concern: which are doubtful, what
+// the sides show of them, which resume after the gap, and which a server's restart may explain. It returns the record
+// of the gap, and the records of the absences, grouped by family. mayStillResume in the gap's record means that the
+// first timestamps after the gap may not have been scraped yet.
 func (s *survey) examine(ctx context.Context, l loss, absences []*compare.Absence) (*gapRecord, []family, error) {
 	g := &gapRecord{
 		loss: l, isUnattended: s.gaps.IsUnattended,
@@ -80,6 +82,8 @@ func newFamilies(l loss, absences, doubtful []*compare.Absence) (families []fami
 	return families
 }
 
+// histogramOrSeries returns the key of an absence's family: the same for all series of a classic histogram or summary,
+// and otherwise the hash of the series' labels.
 func histogramOrSeries(a *compare.Absence) uint64 {
 	return cmp.Or(a.Series.Histogram(), a.Series.Labels.Hash())
 }
@@ -119,8 +123,10 @@ func (s *survey) readSides(ctx context.Context, g *gapRecord, families []family)
 	return s.readFilters(ctx, g, sides, slices.DeleteFunc(records, (*record).isStoredOnAllSides))
 }
 
-// readFilters records what the sides filter out of the records' metrics and jobs. It has to read the servers, so pass
-// only series that are missing on a side. The caller must hold mu.
+// readFilters records for each record and side whether the series seems filtered out there (isLeftOut), and whether
+// only some series of its metric are stored (isPartlyStored). If a series is missing after the gap and its metric is
+// partly stored on both sides, it also sets g.hasRecoveredSeries, which tells whether the two sides may have different
+// filters. It has to read the servers, so pass only series that are missing on a side. The caller must hold mu.
 func (s *survey) readFilters(ctx context.Context, g *gapRecord, sides []*side, records []*record) (err error) {
 	for i, side := range sides {
 		side = side.withDelay(g.delay, g.gap)
@@ -209,6 +215,8 @@ func (s *survey) forgetMissingSides() {
 	maps.DeleteFunc(s.sides, func(_ compare.Period, sides []*side) bool { return len(sides) < 2 })
 }
 
+// gapsWithoutSide returns the gaps for which a search has found no side at all. Gaps that were not searched are not
+// included.
 func (s *survey) gapsWithoutSide() (gaps []compare.Period) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -33,8 +33,10 @@ func isEnclosed(a *compare.Absence, p compare.Period, interval int64) bool {
 	return p.Contains(a.Lacking) && near.Contains(a.Lacking)
 }
 
-// findDoubtful is like doubtfulInView, but also queries edges that may lie outside the view, as when the
-// gap crosses a full hour.
+// findDoubtful returns the absences that overlap a loss or its sides, and whose series is not known to be stored at
+// both edges of the loss. The sides must decide on these. It first uses the samples in the view. For an absence that
+// stays within the loss and its ragged edges, it then queries the storage, because an edge may lie outside the view, as
+// when the gap crosses a full hour.
 func (s *survey) findDoubtful(ctx context.Context, l loss, absences []*compare.Absence) ([]*compare.Absence, error) {
 	doubtful, lost, reach := doubtfulInView(l, absences), l.timestamps(), l.withEdges()
 	isBeyond := func(a *compare.Absence) bool { return !a.Lacking.Overlaps(lost) || !reach.Contains(a.Lacking) }
@@ -78,8 +80,10 @@ type bucketOfLoss struct {
 	loss   loss
 }
 
-// isBucketResumed is like findResumed, but checks the same bucket of any target of the job. It also accepts the
-// spelling of Prometheus 3, in case the server was upgraded during the gap.
+// isBucketResumed reports whether the bucket of a is stored, for any target of its job, both in the hour before a loss
+// and in the first scrapes after it. If so, a stuck shard rather than a filter may have stopped the bucket, although
+// a's own target cannot show that. It also accepts the spelling of Prometheus 3, in case the server was upgraded during
+// the gap. A query that exceeds the storage's limit counts as a match. The result is cached.
 func (s *survey) isBucketResumed(ctx context.Context, l loss, a *compare.Absence) (bool, error) {
 	b := labels.NewBuilder(s.jobs.labelsOfJob(a))
 	for _, name := range append([]string{model.MetricNameLabel}, boundLabels...) {
