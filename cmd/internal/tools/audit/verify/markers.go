@@ -51,7 +51,9 @@ func findLostMarkers(ctx context.Context, storage storedReader, ends []compare.E
 	return lost, nil
 }
 
-// withoutEndedEarly removes the pauses whose marker is known to be stored. Pauses that overlap share a query.
+// withoutEndedEarly removes the pauses whose stale marker is known to be stored. A pause is an end after which the
+// series soon resumes, at Until. If a query during the pause does not return the series, the marker is stored. Pauses
+// that overlap share a query.
 func withoutEndedEarly(ctx context.Context, storage storedReader, pauses []compare.End) (rest []compare.End, err error) {
 	slices.SortFunc(pauses, func(a, b compare.End) int { return cmp.Compare(a.Marker.T, b.Marker.T) })
 	for len(pauses) > 0 {

@@ -86,7 +86,7 @@ func (p *Plan) Awaits(scope Scope) bool {
 	return false
 }
 
-// SpanOf returns the period that encloses those of all plans.
+// SpanOf returns the shortest period that encloses the periods of all plans.
 func SpanOf(plans []*Plan) compare.Period {
 	span := compare.Period{From: math.MaxInt64}
 	for _, plan := range plans {
@@ -96,9 +96,10 @@ func SpanOf(plans []*Plan) compare.Period {
 	return span
 }
 
-// Closed returns the periods that are no longer missing according to after, a report made after Refill. They stay at
-// least distance away from anything that is still missing. Only time in which a server has scraped, and for which the
-// refill has left nothing unsent, can be closed.
+// Closed returns the periods that are no longer missing according to after, a report made after Refill. Only time in
+// which a server has scraped, and for which the refill has left nothing unsent, can be closed. The periods stay at
+// least distance away from anything that is still missing, because the cluster would drop a shorter remainder from its
+// list of gaps.
 func (p *Plan) Closed(after *Report, distance int64) []compare.Period {
 	var missing []compare.Period
 	for _, part := range slices.Concat(p.unsent, after.missingPeriods(p.Tenant, p.Group)) {

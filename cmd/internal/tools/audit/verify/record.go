@@ -9,7 +9,8 @@ import (
 )
 
 // Record adds the report's observations to the run that is sent to the cluster. The cluster derives the verified time
-// range and the open findings from these runs.
+// range and the open findings from these runs. IsEverySeries is false if the run has checked only a sample of the
+// series, or if some were ignored, left out of a gap, or skipped as converted histograms.
 func (r *Report) Record(run *proof.Run) {
 	findings, _ := r.Span(compare.Faults...)
 	run.Result = r.Result
@@ -36,9 +37,20 @@ func (r *Report) SkipsHistograms() bool {
 	return slices.ContainsFunc(r.Groups, func(g *GroupReport) bool { return len(g.ConvertedHistograms) > 0 })
 }
 
-// seen returns the group's observations for the cluster: the periods in which the servers have scraped, and those with
-// findings. It sorts the findings into those still in a backlog, those in dismissed gaps, those that the sources may
-// not have sent yet, and the rest. It must be called before periods are merged for display.
+// seen returns what the run has learned about the group, from which the cluster derives the verified time range and the
+// open findings:
+//
+//   - Scraped: the periods in which the servers have scraped, or have samples if they scrape nothing. Only these can
+//     count as verified.
+//   - Findings: the faults, and the holes that a refill has found before its requested period (Unrelated).
+//   - Waiting: the holes whose samples may be in the destination's backlog.
+//   - Unsent: the parts of those two kinds that are so recent that the sources may not have sent their samples yet.
+//   - Skipped: the holes in dismissed gaps.
+//   - SettledTo: the time before which no more delayed samples are expected. It is the start of the run (LocatedAt)
+//     minus the longest delay, or earlier if older samples were only just scraped.
+//   - IsSample: only a sample of the series was checked.
+//
+// It must be called before periods are merged for display, because a merged period includes time without findings.
 func (t *tally) seen(scope Scope) proof.Group {
 	g := t.group
 	seen := proof.Group{ID: g.ID(), IsSample: !t.checked.IsEverySeries, Delay: g.Delay, SettledTo: g.LocatedAt - g.Delay}

@@ -120,8 +120,8 @@ func keepsGapOpen(kind compare.Kind) bool {
 	return slices.Contains([]compare.Kind{compare.Missing, compare.Waiting, compare.Absent, compare.MissingUnderOtherLabels}, kind)
 }
 
-// untilScraped extends the period of delayed samples to the time at which they were scraped, so that they keep the gap
-// at that time open.
+// untilScraped extends a period of missing timestamps by their delay, to the time at which they were scraped. Gaps are
+// listed by the time of the scrapes, so the period then overlaps the gap that lost these samples, and keeps it open.
 func untilScraped(p compare.Period, delay int64) compare.Period {
 	return compare.Period{From: p.From, To: p.To + delay}
 }

@@ -33,6 +33,7 @@ func (c *Checker) ShowsAllSent(ctx context.Context, scope Scope, plans []*Plan) 
 	return true, nil
 }
 
+// countStored returns how many samples the storage has of the compared series. A repeated timestamp counts once.
 func countStored(result compare.Result) (count int64) {
 	for _, checked := range result.Checked {
 		count += int64(checked.Stored)

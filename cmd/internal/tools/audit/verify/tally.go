@@ -79,7 +79,9 @@ func (t *tally) recordServers(w *walk.Window) {
 	}
 }
 
-// use adds the result of a slice to the tally.
+// use adds the result of a slice to the tally: its findings, and the samples, targets, metrics and instances that were
+// checked. It also notes whether the storage has any of the series, and keeps one as an example for the error if it has
+// none. It may be called concurrently.
 func (t *tally) use(_ context.Context, result compare.Result) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -105,7 +107,8 @@ func (t *tally) use(_ context.Context, result compare.Result) error {
 	return nil
 }
 
-// estimateMissing estimates the number of missing samples, including those of series that were not checked.
+// estimateMissing estimates the number of missing samples, including those of series that were not checked. If only a
+// sample of the series was checked, it scales each job's count by the size of the job.
 func (t *tally) estimateMissing() (total int) {
 	for job, found := range t.missing {
 		others := found.others
@@ -173,6 +176,7 @@ func (t *tally) periodFor(f compare.Finding) *period {
 	return p
 }
 
+// mergeWithNext merges list[i+1], with its counts, into list[i], and returns the shortened list.
 func mergeWithNext(list []*period, i int) []*period {
 	p, next := list[i], list[i+1]
 	p.To = max(p.To, next.To)
@@ -201,7 +205,10 @@ func mergeNearest(list []*period, limit int) []*period {
 	return list
 }
 
-// report returns the group's report. The tally must not be used afterwards.
+// report returns the group's report: what was checked, the servers that have no scrapes or that use remote_read, and
+// the findings. For display, it merges the faults into at most shownMax periods per kind, and each other kind into one
+// Difference. The periods with missing samples are copied before that, for Plan. storedInstead is an example of a
+// series that is stored under other labels, or empty. The tally must not be used afterwards.
 func (t *tally) report(scope Scope, storedInstead string) *GroupReport {
 	g := t.group
 	r := &GroupReport{
@@ -239,6 +246,7 @@ func (t *tally) report(scope Scope, storedInstead string) *GroupReport {
 	return r
 }
 
+// findingsOf converts the tally's periods of one kind into the entries of a report.
 func findingsOf(kind compare.Kind, list []*period) (findings []Finding) {
 	for _, p := range list {
 		findings = append(findings, Finding{

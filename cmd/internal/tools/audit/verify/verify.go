@@ -20,7 +20,8 @@ func (c *Checker) Verify(ctx context.Context, scope Scope) (*Report, error) {
 	return c.verify(ctx, scope, c.options.Selectors)
 }
 
-// VerifyAll is Verify for every series that a refill sends.
+// VerifyAll compares the storage with the servers in every series that a refill sends, rather than in a sample. That is
+// all series, or with SendsOnlyMatching those that match the selectors.
 func (c *Checker) VerifyAll(ctx context.Context, scope Scope) (*Report, error) {
 	if c.options.SendsOnlyMatching {
 		return c.Verify(ctx, scope)
@@ -117,6 +118,8 @@ type meter struct {
 	done, total int64
 }
 
+// newMeter returns a meter that reports to scope.Progress, if that is set. total is the length of all periods that will
+// be read, in milliseconds.
 func newMeter(scope Scope, total int64) *meter {
 	if scope.Progress == nil {
 		return &meter{report: func(float64) {}, total: total}
@@ -129,6 +132,7 @@ func (m *meter) within(p compare.Period) func(float64) {
 	return func(part float64) { m.report((float64(m.done) + part*float64(p.Length())) / float64(m.total)) }
 }
 
+// finish counts all of p as done, and reports the new progress.
 func (m *meter) finish(p compare.Period) {
 	m.within(p)(1)
 	m.done += p.Length()
