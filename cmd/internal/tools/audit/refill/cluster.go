@@ -59,6 +59,8 @@ func (c *cluster) readStatus(ctx context.Context) (*api.Document, error) {
 	return &doc, err
 }
 
+// post sends command to the node as JSON, and decodes the response into result. It retries while the cluster is
+// temporarily unable to answer.
 func post[Command, Result any](ctx context.Context, c *cluster, path string, command Command, result *Result) error {
 	body, err := json.Marshal(command)
 	if err != nil {
@@ -67,8 +69,8 @@ func post[Command, Result any](ctx context.Context, c *cluster, path string, com
 	return call(ctx, c, client.Request{Path: path, Body: body}, result)
 }
 
-// readDestination returns the state of the destination's late samples. It fails if the cluster cannot accept late
-// samples at present.
+// readDestination returns the state of the destination's late samples: how many await delivery, whether delivery is
+// paused or failing, and how old they may be. It fails if the cluster cannot accept late samples at present.
 func (c *cluster) readDestination(ctx context.Context) (api.LateDestination, error) {
 	var status api.LateStatus
 	if err := call(ctx, c, client.Request{Path: api.LatePath}, &status); err != nil {

@@ -10,11 +10,14 @@
 //   - backlog: the samples that highlander has accepted, but not yet delivered to a destination.
 //   - late samples: the old samples that a refill passes to the cluster, for one destination.
 //   - batch: one remote write request with late samples.
+//   - fill: a sample that a server has and the storage is missing.
 //   - gap: a period that the cluster lists as lost; it is open until it is refilled (closed) or dismissed.
 //   - named gap: the gap that the run was started for.
 //   - dismissed gap: a gap whose loss an operator has accepted, by skipping or acknowledging it.
 //   - inherited gap: the gap that a destination is left with when a group's gap is refilled at another one.
 //   - plan: the periods of one group that a run reads.
+//   - withheld: missing from the storage, but deliberately not sent.
+//   - scope: the period of a comparison, with the backlog and the gaps that the cluster reports.
 //   - lease: the exclusive right to write old samples to a group; it expires unless it is renewed.
 //   - feature level: the version of the replicated state that the cluster uses; leases need level 7.
 //   - unattended run: a refill that the leader starts automatically; it is more cautious than an operator's.
@@ -208,9 +211,10 @@ func (r *Run) Send(ctx context.Context, plans []*verify.Plan) error {
 	return r.sendWith(ctx, plans, r.cluster.send)
 }
 
-// sendWith is Send for a caller that holds the lease. It waits for samples in transit, passes the fills to send, waits
-// for their delivery, verifies again, and closes the gaps. It closes none if the cluster has rejected samples, or if
-// the destination has lost some and samples are still missing.
+// sendWith carries out the plans, and passes each batch to send. The caller must have called holdLease. It waits for
+// samples in transit, sends the fills, waits for their delivery, verifies again, and closes the gaps. It closes none if
+// the cluster has rejected samples, or if the destination has lost some and samples are still missing. It sets
+// hasSentAll once the cluster has all fills, because another attempt could then store them twice.
 func (r *Run) sendWith(ctx context.Context, plans []*verify.Plan, send verify.Send) error {
 	r.Outcome.WithoutLease = !r.cluster.isLeased
 	scope, err := r.awaitBacklog(ctx, plans)

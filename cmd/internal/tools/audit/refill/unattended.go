@@ -21,8 +21,12 @@ type stopError struct {
 
 var errOldLabels = stopError{api.RefillOldLabels, errors.New("samples of this period are stored under other labels")}
 
-// Unattended runs all steps for the named gap, and stops whenever an operator should take a look. If maySend is false,
-// it only closes the periods that the storage already has. The returned attempt is valid even if there is an error.
+// Unattended compares, plans and sends for the named gap, and stops whenever an operator should take a look. If maySend
+// is false, it only closes the periods that the storage already has.
+//
+// The returned attempt is valid even if there is an error. Its Reason says that the gap is closed, what the run has to
+// wait for, or why it stopped. Failure gives details that are safe to show on the web port. HasSentAll means that the
+// storage is not known to return all that was sent, so a later attempt must not send again.
 func (r *Run) Unattended(ctx context.Context, maySend bool) (api.Attempt, error) {
 	r.cluster.isUnattended = true
 	err := r.attempt(ctx, maySend)
@@ -113,8 +117,9 @@ func (r *Run) checkBeforeBatch(ctx context.Context, maySend bool) error {
 	return err
 }
 
-// checkClosed returns an error that says why the gap is still open, or nil if it is not. If the storage returns
-// everything that was sent, the next attempt cannot duplicate any of it, and may send the rest.
+// checkClosed returns an error that says why the gap is still open, or nil if it is closed. If it is open and samples
+// were sent (hasSentAll), it checks whether the storage returns all of them. If so, it clears hasSentAll: the next
+// attempt will see those samples as stored, and may send the rest without duplicating any.
 func (r *Run) checkClosed(ctx context.Context, plans []*verify.Plan) error {
 	if isOpen, err := r.isStillOpen(ctx); err != nil || !isOpen {
 		return err

@@ -25,12 +25,15 @@ type wait struct {
 	since   time.Time // the beginning, or the last progress
 }
 
+// newWait starts a wait that polls every step, and gives up after waitMax without progress.
 func (o *Options) newWait(step time.Duration) *wait {
 	return &wait{options: o, step: step, since: o.Now()}
 }
 
+// recordProgress restarts the wait's deadline, because what the run is waiting for has advanced.
 func (w *wait) recordProgress() { w.since = w.options.Now() }
 
+// lasted returns how long the run has waited without progress.
 func (w *wait) lasted() time.Duration { return w.options.Now().Sub(w.since) }
 
 // pause reports why the run is waiting, and sleeps for one step. It returns an error once the deadline has passed.
