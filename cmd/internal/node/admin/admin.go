@@ -28,6 +28,10 @@
 //	finding         a difference that verify has found; it is open until it is resolved or acknowledged
 //	feature level   the format version that all nodes have agreed on; fsm.Level5 is level 5
 //	ingest, egress  the packages that receive samples from sources, and that deliver them to destinations
+//	hold            the part of the log that contains held samples
+//	retention       how long, and in how much space, the log keeps delivered samples for replays
+//	forget          the command that removes a source, a group or a destination from the state
+//	live samples    samples that arrive from a source in the usual way, as opposed to late samples
 package admin
 
 import (
@@ -210,6 +214,7 @@ func withTimeout[T any](limit time.Duration, run func(ctx context.Context, argum
 	}
 }
 
+// join makes this node join the cluster of the node at a.Address, and waits until it has caught up.
 func (h *adminHandler) join(ctx context.Context, a api.ClusterChange) error {
 	if a.Address == "" {
 		return fmt.Errorf("%w: address: expected HOST:PORT of a node's cluster port", api.ErrBadInput)
@@ -272,7 +277,8 @@ func (h *adminHandler) changeSource(ctx context.Context, a api.SourceChange) err
 	return nil
 }
 
-// checkPath returns an error if a command names a path but does not support paths, or if the path is unknown or in use.
+// checkPath validates the path that a command about a source names. It returns nil if the command names only a server.
+// Only forget accepts a path, and only a known one that is not the group's current source.
 func (h *adminHandler) checkPath(id fsm.GroupID, a api.SourceChange) error {
 	g, _ := h.deps.State.Group(id)
 	switch source := fsm.JoinPath(a.Source, a.Path); {

@@ -101,6 +101,8 @@ func (h *adminHandler) serveDeadLetterBody(w http.ResponseWriter, r *http.Reques
 	api.Respond(w, http.StatusOK, api.LetterBody{Protocol: letter.Protocol, Body: letter.Body})
 }
 
+// describeDeadLetter converts a dead letter to its form in the API, without its body. Index is the log entry that the
+// samples came from. Status and Answer are the storage's HTTP status and response text.
 func describeDeadLetter(l fsm.StoredLetter) api.DeadLetter {
 	return api.DeadLetter{
 		ID: l.ID, Destination: l.Destination, Tenant: l.Group.Tenant, Group: l.Group.Name, Source: fsm.ServerOf(l.Source),

@@ -28,7 +28,8 @@ func (h *adminHandler) addLateRoutes(mux *http.ServeMux) {
 	mux.Handle("POST "+api.LateCheckPath, h.forwardToLeader(commandHandler(h, h.checkLate)))
 }
 
-// checkLateLevel returns an error while the cluster is below the feature level of late batches.
+// checkLateLevel returns an error while the cluster is below feature level 5, which late samples need. If
+// cluster.max_feature_level is what holds the level down, the error names the nodes that set it.
 func (h *adminHandler) checkLateLevel() error {
 	const needs = "late samples need feature level 5"
 	if h.deps.State.FeatureLevel() >= fsm.Level5 {
@@ -171,6 +172,8 @@ func (h *adminHandler) admitLate(late *ingest.LateRequest) error {
 	return nil
 }
 
+// explainUnknownGroup returns the error for a group that is not in the state. It lists some of the known groups, so
+// that the operator can spot a wrong name or tenant.
 func (h *adminHandler) explainUnknownGroup(id fsm.GroupID) error {
 	const shown = 20
 	name := func(id fsm.GroupID) string { return fmt.Sprintf("%q of tenant %q", id.Name, id.Tenant) }

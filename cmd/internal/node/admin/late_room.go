@@ -25,8 +25,10 @@ type lateRoom struct {
 	isGroupApart bool // the group's live samples wait in a lane of their own
 }
 
-// lateRoomAt collects the figures that decide whether late samples of a group are accepted for d. The backlog of a
-// running replay does not count towards the destination's limit.
+// lateRoomAt collects the sizes that decide whether late samples of a group are accepted for d: the log's limit and how
+// much of it all backlogs need, d's backlog and its max_backlog_bytes, and the late samples that already wait for d. A
+// running replay does not count towards d's backlog. isGroupApart is set if the group has fallen behind at d, so that
+// its live samples wait in a lane.
 func (h *adminHandler) lateRoomAt(d *fsm.Destination, id fsm.GroupID) lateRoom {
 	limit, _ := h.deps.Reporter.LogLimit()
 	room := lateRoom{
@@ -43,7 +45,8 @@ func (h *adminHandler) lateRoomAt(d *fsm.Destination, id fsm.GroupID) lateRoom {
 	return room
 }
 
-// whyFull returns why there is no room for late samples, or an empty string if there is room.
+// whyFull returns why there is no room for late samples, or an empty string if there is room. A client can send late
+// samples again later, so they are refused long before the log or a backlog is full.
 func (r lateRoom) whyFull() string {
 	switch {
 	case r.logNeeded >= r.logLimit/lateLogShare:

@@ -15,7 +15,9 @@ import (
 // sinceMax bounds the age in a replay command, so that it fits into a time.Duration.
 const sinceMax = 100 * 365 * 24 * time.Hour
 
-// explainEarlyReplay returns the error for a replay that is requested while the feature level is too low.
+// explainEarlyReplay returns the error for a replay that is requested while the feature level is too low. If
+// cluster.max_feature_level holds the level down, the error says so. Otherwise the level may rise soon, so the error is
+// api.ErrUnavailable, which a client may retry.
 func (h *adminHandler) explainEarlyReplay() error {
 	const needs = "a replay needs feature level 2"
 	if p, isHeld := h.deps.Reporter.HeldLevel(); isHeld && h.deps.State.FeatureLevel() < fsm.Level2 {

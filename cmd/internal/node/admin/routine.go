@@ -13,8 +13,8 @@ import (
 // routineBodyMax is large enough for the findings of hundreds of groups.
 const routineBodyMax = 4 << 20
 
-// routineHandler is like commandHandler, but for the requests that verify and refill send to the leader automatically.
-// They are not operator commands, so they are not logged as such.
+// routineHandler serves a request that verify or refill sends to the leader automatically. It decodes the JSON body,
+// calls run, and responds with the error or an empty object. Unlike an operator's command, the request is not logged.
 func routineHandler[T api.LeaseChange | proof.Run](run func(context.Context, T) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var arguments T
