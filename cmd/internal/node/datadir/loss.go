@@ -61,7 +61,8 @@ func (l Loss) Gap(node string) fsm.GapRecord {
 	return g
 }
 
-// ReadLoss returns the loss of a data directory. It is zero if there is none.
+// ReadLoss returns what the last repair of a damaged data directory could not save, as LossFile records it. The result
+// is zero if there is no such file.
 func ReadLoss(dir string) (loss Loss, err error) {
 	file := filepath.Join(dir, LossFile)
 	content, err := os.ReadFile(file)
