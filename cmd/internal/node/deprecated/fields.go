@@ -58,6 +58,7 @@ func AddToDeadLetter(l *api.DeadLetter) {
 	l.DeprecatedDeadLetter = &api.DeprecatedDeadLetter{Replaying: l.Retrying}
 }
 
+// milliseconds converts a time to Unix milliseconds, as 0.1.0 reported it. The zero time becomes 0.
 func milliseconds(at time.Time) int64 {
 	if at.IsZero() {
 		return 0
