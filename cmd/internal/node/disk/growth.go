@@ -27,7 +27,9 @@ type backlogLow struct {
 	bytes uint64
 }
 
-// addMeasurement adds the size of the backlog at a time. It must be called in the order of time.
+// addMeasurement records the size of the backlog at a time. It must be called in the order of time. Only the minimums
+// matter for the rate, so g.lows keeps a measurement only while it is smaller than all later ones, and is within
+// GrowthWindow.
 func (g *backlogGrowth) addMeasurement(bytes uint64, at time.Time) {
 	for len(g.lows) > 0 && g.lows[len(g.lows)-1].bytes >= bytes {
 		g.lows = g.lows[:len(g.lows)-1]
@@ -49,7 +51,9 @@ func (g *backlogGrowth) secondsUntil(room int64) float64 {
 	return float64(room) / rate
 }
 
-// rate returns by how many bytes per second the backlog grows; 0 if it does not grow.
+// rate returns by how many bytes per second the backlog grows, or 0 if it does not. It compares the smallest size of
+// the last GrowthWindow (from) with the smallest size of the last growthSettle (to), so a brief spike does not count as
+// growth. There must be at least one measurement.
 func (g *backlogGrowth) rate() float64 {
 	now := g.lows[len(g.lows)-1].at
 	recent := slices.IndexFunc(g.lows, func(l backlogLow) bool { return now.Sub(l.at) <= growthSettle })

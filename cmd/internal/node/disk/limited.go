@@ -24,8 +24,9 @@ func LimitedBacklogs(state *fsm.FSM, configured []config.RemoteWrite) map[string
 	return all
 }
 
-// forecastLimited computes State.TimeToLimit. It measures growth for each destination separately, because a healthy
-// destination does not approach its limit while another one is down.
+// forecastLimited returns, for each destination with max_backlog_bytes, the seconds until its backlog reaches that
+// limit: 0 if it already has, and +Inf if it does not grow. It measures growth for each destination separately, because
+// a healthy destination does not approach its limit while another one is down.
 func (s *Storage) forecastLimited(now time.Time) map[string]float64 {
 	if s.options.LimitedBacklogs == nil {
 		return nil

@@ -36,7 +36,8 @@ const (
 // errOnlyReserveLeft is the error for an entry that must wait until the disk has room.
 var errOnlyReserveLeft = fmt.Errorf("%w: the disk is full, and the log's remaining space is reserved for delivery", api.ErrUnavailable)
 
-// mayUseReserve reports whether an entry may be written in the reserve.
+// mayUseReserve reports whether an entry may be written in the reserve. That is true for Raft's own entries, and for
+// the commands that free space in the log or record the resulting loss, such as cursor moves.
 func mayUseReserve(l *raft.Log) bool {
 	if l.Type != raft.LogCommand {
 		return true
@@ -81,7 +82,7 @@ func (r *Reserve) CheckFollower(entries []*raft.Log) error {
 }
 
 // CheckProposal returns an error if an entry must not be proposed now. Several entries may be proposed concurrently, so
-// it requires a little more free space than the reserve.
+// it requires a little more free space than the reserve. Entries that may use the reserve are always allowed.
 func (r *Reserve) CheckProposal(entry []byte) error {
 	bytes := r.segment / reserveShare
 	if !mayUseReserve(&raft.Log{Data: entry}) && r.log.Scarce(bytes+bytes/4+int64(len(entry))) {

@@ -14,6 +14,9 @@
 //	retained        describes delivered entries that the log keeps only for replays
 //	current source  the server of an HA pair whose samples are sent to the storage
 //	standby         the other server, whose recent requests are buffered
+//	reserve         the last half segment of a log on a full disk, which is kept for Raft's own entries and for delivery
+//	spare segment   an empty segment that the log has ready for when its last one is full
+//	room            how many more bytes the log may take before writes are rejected
 package disk
 
 import (
@@ -122,7 +125,8 @@ func (s *Storage) MaxBytes() int64 { return s.maxBytes.Load() }
 // SetMaxBytes changes MaxBytes, starting with the next check.
 func (s *Storage) SetMaxBytes(bytes int64) { s.maxBytes.Store(bytes) }
 
-// LimitFor is like ResolveMaxBytes, for use while the log is open.
+// LimitFor returns the size limit of the open log under the configuration c: storage.max_bytes if that is set, and
+// otherwise a share of the disk, for which the log's present size counts as available space.
 func (s *Storage) LimitFor(c config.Storage) (config.Bytes, error) {
 	if c.MaxBytes > 0 {
 		return c.MaxBytes, nil
@@ -205,6 +209,7 @@ func (s *Storage) Check(now time.Time) error {
 
 // isTakenByOthers reports whether the disk limits the log, and delivering every backlog would not free enough of it.
 // The shortage is then caused by other files, so the operator must free the disk rather than fix a destination.
+// usedBytes is the part of the log that counts against storage.max_bytes.
 func (s *Storage) isTakenByOthers(now State, usedBytes int64) bool {
 	room := now.FreeBytes + now.RetainedBytes - s.options.MinFreeBytes
 	if now.Scarce {
@@ -348,8 +353,10 @@ func LargestBacklog(state *fsm.FSM) (bytes uint64) {
 	return bytes
 }
 
-// NeededBytes returns how many bytes of the log the destinations still need. If a destination has any separate cursor
-// other than a replay, the log keeps every entry after that cursor, and NeededBytes returns math.MaxUint64.
+// NeededBytes returns how many bytes of the log the destinations still need, which is usually the largest backlog. A
+// destination may also have separate cursors for tenants or groups that have fallen behind (Tenants). The log keeps
+// every entry after such a cursor, even delivered ones, so the backlog understates the need, and NeededBytes returns
+// math.MaxUint64. The cursor of a replay does not count.
 func NeededBytes(state *fsm.FSM) uint64 {
 	if slices.ContainsFunc(state.Destinations(), func(d fsm.Destination) bool { return len(d.WithoutReplay().Tenants) > 0 }) {
 		return math.MaxUint64
