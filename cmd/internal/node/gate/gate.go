@@ -23,6 +23,9 @@
 //	log clock        the latest time at which any batch was written
 //	feature level    the format version that all nodes have agreed on; fsm.Level5 is level 5
 //	ingest, egress   the packages that receive samples from sources, and that deliver them to destinations
+//	main cursor      the cursor that delivers all batches for which a destination has no lane
+//	late samples     samples that enter the log after newer ones of their group, such as those that fill a gap
+//	compaction       deleting the beginning of the log, up to the retention floor, which frees disk space
 package gate
 
 import (
@@ -114,7 +117,8 @@ func (g *Gate) Check() error {
 	return reason
 }
 
-// CheckGroup returns an error if the writes of this group are rejected while other groups may write.
+// CheckGroup returns an error if the writes of this group are rejected while other groups may write. That happens if
+// the log is nearly full, and the group or its tenant holds more than its share.
 func (g *Gate) CheckGroup(id fsm.GroupID) error { return g.shares.Load().Check(id) }
 
 // Ready returns an error if this node should get no traffic. A node is ready if it is not stopping, votes, and has
@@ -139,9 +143,11 @@ func (g *Gate) Ready() error {
 // Update looks for a reason to reject writes, and stores it for Check.
 func (g *Gate) Update() { g.rejection.Store(g.findRejection()) }
 
-// findRejection returns the first reason to reject writes, or nil. A full log is a reason even with `when_full:
-// drop_oldest`, until the oldest batches are dropped. With that setting, a backlog above its max_backlog_bytes is not a
-// reason: the log has room, and other destinations should not wait.
+// findRejection returns the first reason to reject all writes, or nil. The reasons are: another cluster counts this
+// node as one of its own (ForeignDialed), the destinations are not registered, a node's log is full, or a backlog is
+// above its max_backlog_bytes. A full log is a reason even with `when_full: drop_oldest`, until the oldest batches are
+// dropped. With that setting, a backlog above its max_backlog_bytes is not a reason: the log has room, and other
+// destinations should not wait.
 func (g *Gate) findRejection() error {
 	if err := g.deps.Node.ForeignDialed(); err != nil {
 		return err
@@ -160,9 +166,10 @@ func (g *Gate) findRejection() error {
 	return nil
 }
 
-// checkRegistered returns an error until the first destinations are registered. The first leader of a cluster registers the destinations of
-// its file one after another. Writes are rejected until all are registered: otherwise the last one would miss samples. A destination that a
-// reload adds gets only the samples that arrive after its registration.
+// checkRegistered returns an error until the first destinations are registered. The first leader of a cluster registers
+// the destinations of its file one after another. Writes are rejected until all are registered: otherwise the last one
+// would miss samples. A destination that a reload adds gets only the samples that arrive after its registration. So a
+// pending registration rejects writes only while the state has no group, that is, before the first write.
 func (g *Gate) checkRegistered() error {
 	switch none := len(g.deps.State.Destinations()) == 0; {
 	case none && len(g.deps.Config().RemoteWrite) == 0:

@@ -64,10 +64,12 @@ func isAnyNearlyFull(members []cluster.NodeStatus) bool {
 // othersMemory is how long after its newest sample a group still counts as one that uses the log.
 const othersMemory = time.Hour
 
-// logUsage returns how many bytes of the log each group holds. Groups whose samples are all delivered are included, with 0 bytes.
+// logUsage returns how many bytes of the log each group holds. A group that has sent samples within othersMemory is
+// included even with 0 bytes, because a share is enforced only if someone else uses the log too.
 //
-// If labels name the sources, their metadata belongs to the default group. That must not limit the only pair to its share. So a group
-// without samples is left out, unless it holds most of the bytes.
+// Metadata has no labels, so if labels identify the groups, it is logged for the default group. That group would then
+// look like a second user of the log, and limit the only real group to its share. So a group that never had samples is
+// left out, unless it holds at least half of the bytes.
 func (l *Limiter) logUsage(now time.Time) map[fsm.GroupID]uint64 {
 	usage, all := l.deps.State.LogUsage(), uint64(0)
 	for _, bytes := range usage {
@@ -148,7 +150,9 @@ func MayDropOldest(c *config.Config, destinations []fsm.Destination) bool {
 	return mayDropOldest
 }
 
-// dropOldest drops the oldest part of the log if that is full, as far as no destination with `when_full: reject` needs it.
+// dropOldest drops the oldest part of the log if the log of any node is full. It stops at the lowest cursor of the
+// destinations with `when_full: reject`, which must lose nothing. last describes the previous drop, whose space should
+// be freed before more is dropped.
 func (l *Limiter) dropOldest(ctx context.Context, last *lastDrop, now time.Time) {
 	if l.gate.describeFullStorage() == "" || !last.allowsNextDrop(l.deps.Log.Info().FirstIndex, now) {
 		return
@@ -188,8 +192,8 @@ func (d *lastDrop) allowsNextDrop(first uint64, now time.Time) bool {
 // dropped all the time. If it were more, more samples would be lost than needed.
 const dropShare = 10
 
-// makeRoom drops about a tenth of what the backlogs hold from the beginning of the log, but nothing beyond the index
-// limit. One cursor that stayed there would keep all of it, so all of them move together.
+// makeRoom drops about a tenth of the undelivered bytes from the beginning of the log, but nothing beyond the index
+// limit. The log can be cut only up to its lowest cursor, so all cursors in that part are moved past it together.
 func (l *Limiter) makeRoom(ctx context.Context, limit uint64) {
 	held := uint64(0)
 	for _, bytes := range l.deps.State.LogUsage() {
@@ -199,6 +203,7 @@ func (l *Limiter) makeRoom(ctx context.Context, limit uint64) {
 	l.reportDrop(ctx, l.deps.Egress.MakeRoom(ctx, held/dropShare, limit))
 }
 
+// reportDrop logs the error of a failed attempt to drop batches, unless ctx is done.
 func (l *Limiter) reportDrop(ctx context.Context, err error) {
 	if err != nil && ctx.Err() == nil {
 		l.deps.Logger.Error("cannot drop the oldest batches to make room in the log; the leader will retry", "err", err)

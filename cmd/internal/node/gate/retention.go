@@ -70,6 +70,8 @@ func nextRetention(present fsm.Retained, wanted fsm.Retention, isComplete bool) 
 	return wanted, wanted.MaxBytes != present.MaxBytes || wanted.Duration != present.Duration
 }
 
+// hasExpiredHold reports whether the time to replay any destination's hold has run out by now, in Unix milliseconds.
+// Held().To is 0 if a destination has no hold.
 func hasExpiredHold(destinations []fsm.Destination, now int64) bool {
 	return slices.ContainsFunc(destinations, func(d fsm.Destination) bool {
 		held := d.Held()
