@@ -18,6 +18,8 @@ type elect struct {
 	FenceFrom  uint64 `json:"fence_from"`
 }
 
+// convert converts the command with which 0.1.0 changed a group's current source. Its "fence" is now called the
+// cutoffs, which keep the new source from repeating samples of the old one.
 func (e *elect) convert() *fsm.Switchover {
 	return &fsm.Switchover{
 		Group: e.Group.convert(), FromEpoch: e.FromEpoch, To: e.To, Reason: convertReason(e.Reason), Time: e.Time,
@@ -31,6 +33,7 @@ type fenceEnd struct {
 	Time  int64
 }
 
+// convert converts the command with which 0.1.0 ended the deduplication after a switchover, its "fence".
 func (e *fenceEnd) convert() *fsm.SwitchoverEnd {
 	return &fsm.SwitchoverEnd{Group: e.Group.convert(), Epoch: e.Epoch, Time: e.Time}
 }
@@ -42,6 +45,7 @@ type sourceOp struct {
 	Time       int64
 }
 
+// convert converts an operator's command about a source, such as pin or forget.
 func (o *sourceOp) convert() *fsm.SourceOp {
 	return &fsm.SourceOp{Op: o.Op, Group: o.Group.convert(), Source: o.Source, Weight: o.Weight, Time: o.Time}
 }
@@ -51,6 +55,7 @@ type destinationOp struct {
 	Time          int64
 }
 
+// convert converts a command about a destination, such as its registration or a pause.
 func (o *destinationOp) convert() *fsm.DestinationOp {
 	return &fsm.DestinationOp{Op: o.Op, Name: o.Name, URL: o.URL, Time: o.Time}
 }
@@ -65,6 +70,8 @@ type cursor struct {
 	Time                               int64
 }
 
+// convert converts the command that moves a destination's cursor from one log index to another, and counts what became
+// of the samples in between.
 func (c *cursor) convert() *fsm.CursorMove {
 	return &fsm.CursorMove{
 		Destination: c.Destination, From: c.From, To: c.To, Entries: c.Entries, Samples: c.Samples, Bytes: c.Bytes,
@@ -91,6 +98,7 @@ type letterOp struct {
 	Time           int64
 }
 
+// convert converts a command about a dead letter. 0.1.0 called a retry "replay".
 func (o *letterOp) convert() *fsm.DeadLetterOp {
 	op := o.Op
 	if op == "replay" {
@@ -104,6 +112,7 @@ type clusterOp struct {
 	Time         int64
 }
 
+// convert converts the command that sets the cluster's feature level.
 func (o *clusterOp) convert() *fsm.ClusterOp {
 	return &fsm.ClusterOp{FeatureLevel: o.FeatureLevel, Time: o.Time}
 }

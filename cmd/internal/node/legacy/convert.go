@@ -102,8 +102,8 @@ func (c *conversion) run(ctx context.Context) error {
 }
 
 // repairNewDir handles a directory whose log already has the new format, and returns done == false for any other. If
-// 0.1.0 was started on such a directory, it restores raft.db from the file "vote". It always removes the staging
-// directory.
+// 0.1.0 was started on such a directory by mistake, it has moved Raft's term and vote from raft.db into its own file
+// "vote" (adopted). repairNewDir moves them back. It always removes the staging directory.
 func (c *conversion) repairNewDir() (done bool, err error) {
 	if err := os.RemoveAll(c.staging); err != nil { // an earlier attempt has left it, unfinished or empty
 		return false, err
@@ -146,8 +146,10 @@ func (c *conversion) hasOldFormat() (isOld bool, err error) {
 	return isOld, err
 }
 
-// checkNotRevived returns an error if `cluster recover` of 0.1.0 has put the old files back into use after the commit.
-// Each copy may then contain samples that the other does not.
+// checkNotRevived returns an error if `cluster recover` of 0.1.0 has put the old files back into use after the
+// conversion's commit point. The old and the staged log may then each contain samples that the other does not. The
+// commit moves the file "vote" away, so the sign is a new such file while the staged log still exists. A file that
+// 0.1.0 has merely copied from raft.db (adopted) does not count.
 func (c *conversion) checkNotRevived() error {
 	if _, adopted, err := readVote(c.dir); err != nil || adopted || !exists(c.staging, logDir) {
 		return nil //nolint:nilerr // the file is missing, as it should be

@@ -42,4 +42,7 @@
 //	dead letter     samples that a storage has refused permanently, kept with the storage's response
 //	staging         the subdirectory that holds the new files until they replace the old ones
 //	feature level   the format version that all nodes have agreed on
+//	epoch           the number of a group's period under one current source
+//	mark            a record of a batch's index, time and position in bytes, from which the state finds what to retain
+//	vote            Raft's current term and last vote: in the file "vote" in 0.1.0, and in raft.db since then
 package legacy

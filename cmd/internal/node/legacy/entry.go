@@ -71,8 +71,9 @@ func (t *translator) translateBatch(index uint64, fields []byte) (entry []byte, 
 	return entry, nil
 }
 
-// countTexts computes Counts.Texts, which 0.1.0 did not store. It returns 0 for a body that cannot be read. Such a body
-// is copied unchanged, and delivery decides what to do with it.
+// countTexts computes Counts.Texts, which 0.1.0 did not store: the size that the strings of a remote write 2.0 body
+// would have if every reference to its symbol table were written out. It returns 0 for a 1.0 body, and for a body that
+// cannot be read. Such a body is copied unchanged, and delivery decides what to do with it.
 func (t *translator) countTexts(b *fsm.Batch) uint64 {
 	if b.Protocol != wire.V2 {
 		return 0
@@ -143,6 +144,7 @@ func translateCommand(kind fsm.Kind, fields []byte) ([]byte, error) {
 	return nil, fmt.Errorf("0.1.0 has no kind %d", kind)
 }
 
+// translateJSON decodes a JSON command of 0.1.0, converts it, and returns it encoded as a new log entry.
 func translateJSON[Old, New any](fields []byte, convert func(*Old) *New) ([]byte, error) {
 	var old Old
 	if err := json.Unmarshal(fields, &old); err != nil {

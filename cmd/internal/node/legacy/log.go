@@ -69,8 +69,10 @@ func (c *conversion) copyLog(ctx context.Context, old wal.Layout) (lastTerm uint
 	return l.lastTerm, err
 }
 
-// restoreFirstSnapshot sets the state with which the replay begins, and returns its index. replaced says that a
-// snapshot from the leader has replaced the log, so that there is nothing to replay.
+// restoreFirstSnapshot sets the state with which the replay begins, and returns its index. That is the empty state if
+// the old log still begins at index 1. Otherwise it is the oldest snapshot that the log continues without a hole, which
+// is also written in the new format. replaced is true if a snapshot from the leader has replaced the log, so that there
+// is nothing to replay.
 func (l *logCopy) restoreFirstSnapshot() (start uint64, replaced bool, err error) {
 	if n := len(l.snapshots); n > 0 {
 		if replaced, err = l.replacesLog(l.snapshots[n-1]); err != nil {
@@ -108,7 +110,8 @@ func (l *logCopy) replacesLog(s snapshotFile) (replaces bool, err error) {
 	return replaces, err
 }
 
-// restore gives a state machine the state of an old snapshot.
+// restore gives a state machine the state of an old snapshot. It returns the recent requests that the snapshot
+// remembers, by which 0.1.0 recognized duplicate batches.
 func restore(state *fsm.FSM, from snapshotFile) (*requests, error) {
 	_, old, err := readSnapshot(from.path)
 	if err != nil {
@@ -206,7 +209,8 @@ func (l *logCopy) checkState(old snapshotFile) error {
 }
 
 // checkNothingLeftOut returns an error if a destination needs entries of the old log that come before the first
-// snapshot. That happens only if an older snapshot was lost.
+// snapshot. That happens only if an older snapshot was lost. start is that snapshot's index; the new log has only the
+// entries after it.
 func (l *logCopy) checkNothingLeftOut(start uint64) error {
 	for _, d := range l.state.Destinations() {
 		if d.Cursor < start && l.old.FirstIndex <= start && l.old.LastIndex > start && d.Backlog.Entries > 0 {

@@ -11,10 +11,12 @@ type scanner struct {
 	err  error
 }
 
+// fail marks the input as malformed, and discards the rest of it, so that all later reads return zero values.
 func (s *scanner) fail() {
 	s.data, s.err = nil, errors.New("it is truncated or malformed")
 }
 
+// take consumes and returns the next n bytes, without copying them.
 func (s *scanner) take(n uint64) []byte {
 	if n > uint64(len(s.data)) {
 		s.fail()
@@ -25,6 +27,7 @@ func (s *scanner) take(n uint64) []byte {
 	return taken
 }
 
+// uint reads an unsigned varint.
 func (s *scanner) uint() uint64 {
 	v, n := binary.Uvarint(s.data)
 	if n <= 0 {
@@ -43,8 +46,10 @@ func (s *scanner) int() int64 {
 
 func (s *scanner) uint32() uint32 { return uint32(s.uint()) }
 
+// flag reads a boolean, which is stored as the varint 0 or 1.
 func (s *scanner) flag() bool { return s.uint() == 1 }
 
+// text reads a string that is preceded by its length.
 func (s *scanner) text() string { return string(s.take(s.uint())) }
 
 // each reads the length of a list, and calls item for each element until there is an error. Every element consumes at

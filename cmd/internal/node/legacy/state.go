@@ -15,18 +15,21 @@ const stateMagic = "HLFS\x01"
 // encoder writes the fields of a snapshot of feature level 1.
 type encoder []byte
 
+// uints appends each value as an unsigned varint.
 func (e *encoder) uints(values ...uint64) {
 	for _, v := range values {
 		*e = binary.AppendUvarint(*e, v)
 	}
 }
 
+// ints appends each value as a signed varint.
 func (e *encoder) ints(values ...int64) {
 	for _, v := range values {
 		*e = binary.AppendVarint(*e, v)
 	}
 }
 
+// texts appends each string, preceded by its length.
 func (e *encoder) texts(values ...string) {
 	for _, v := range values {
 		e.uints(uint64(len(v)))
@@ -34,12 +37,14 @@ func (e *encoder) texts(values ...string) {
 	}
 }
 
+// add appends parts of a snapshot that are already encoded.
 func (e *encoder) add(parts ...encoder) {
 	for _, part := range parts {
 		*e = append(*e, part...)
 	}
 }
 
+// counts appends the number of counters, and then each name with its count, sorted by name.
 func (e *encoder) counts(counts map[string]uint64) {
 	e.uints(uint64(len(counts)))
 	for _, name := range slices.Sorted(maps.Keys(counts)) {
@@ -48,7 +53,8 @@ func (e *encoder) counts(counts map[string]uint64) {
 	}
 }
 
-// convertList converts a list, item by item.
+// convertList reads a list from an old snapshot, and returns it in the new format: its length, followed by what item
+// writes for each element.
 func convertList(s *scanner, item func(*scanner, *encoder)) (list encoder) {
 	var items encoder
 	var n uint64
@@ -61,7 +67,9 @@ func convertList(s *scanner, item func(*scanner, *encoder)) (list encoder) {
 	return list
 }
 
-// convertState returns the state of an old snapshot in the new format, and the requests that it remembers.
+// convertState returns the state of an old snapshot in the new format, and the requests that it remembers. 0.1.0 used
+// those requests to recognize duplicate batches; the new snapshot omits them. The fields have no tags, so the calls
+// below follow their order in the two formats.
 func convertState(old []byte) ([]byte, *requests, error) {
 	end := len(old) - crc32.Size
 	if end < len(stateMagic) || string(old[:len(stateMagic)]) != stateMagic {
