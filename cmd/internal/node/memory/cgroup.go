@@ -56,7 +56,8 @@ type cgroup struct {
 	path  string // absolute, from that mount point
 }
 
-// findCgroup returns fs.ErrNotExist if the cgroup of this process is not mounted.
+// findCgroup locates the directory of the cgroup that limits this process's memory, by matching /proc/self/cgroup
+// against the mounted cgroup file systems. It returns fs.ErrNotExist if that cgroup is not mounted.
 func findCgroup(root fs.FS) (cgroup, error) {
 	memberships, errGroups := fs.ReadFile(root, "proc/self/cgroup")
 	mounts, errMounts := fs.ReadFile(root, "proc/self/mountinfo")
@@ -103,6 +104,7 @@ func parseMemberships(text string) (fileSystem, own string) {
 	return fileSystem, own
 }
 
+// listsMemory reports whether a comma-separated list of cgroup controllers or mount options includes memory.
 func listsMemory(list string) bool { return slices.Contains(strings.Split(list, ","), "memory") }
 
 // readLimit returns the smallest limit of one cgroup. Above memory.high the kernel throttles a process instead of killing it.

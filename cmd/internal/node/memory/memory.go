@@ -48,7 +48,8 @@ var (
 	})
 )
 
-// Current returns the budget of this process. Without Follow, it knows only GOMEMLIMIT and the machine's memory.
+// Current returns the memory that this process may use, alone and together with other processes. While Follow runs,
+// that comes from the limits of the cgroups. Otherwise it is GOMEMLIMIT and the machine's memory.
 func Current() Budget {
 	if b := followed.Load(); b != nil {
 		return *b
@@ -79,7 +80,8 @@ func Follow(logger *slog.Logger) (stop func()) {
 	}
 }
 
-// parseRatio returns 0 if the garbage collector's limit must stay as it is.
+// parseRatio returns the part of the cgroup's memory limit to use as the garbage collector's limit, from the variable
+// AUTOMEMLIMIT. It returns 0 if that limit must stay as it is, because GOMEMLIMIT is set or AUTOMEMLIMIT is "off".
 func parseRatio(getenv func(string) string) (float64, error) {
 	text := getenv("AUTOMEMLIMIT")
 	if getenv("GOMEMLIMIT") != "" || text == "off" {
