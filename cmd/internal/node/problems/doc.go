@@ -50,4 +50,14 @@
 //	verify          the command that compares a storage with the Prometheus servers
 //	finding         a difference that verify has found; it is open until it is resolved or acknowledged
 //	repair          rebuilding a damaged data directory from what can still be read
+//	kind            the name of a type of problem, such as node_down
+//	report          what a node tells the others about itself (NodeReport), or the callback that takes a found problem
+//	lag             the age of a source's newest sample
+//	pairing         how long two sources were sending at the same time, and how long the group had only one before
+//	backfill        storing the new current source's buffered requests at a switchover
+//	unnamed sender  a server whose requests name no source, so that its address serves as its name
+//	contact         the result of this node's last attempt to reach an address of cluster.join
+//	link            the network connection from the leader to a storage
+//	repeat          a request that is sent to a storage again, because the outcome of the first attempt is unknown
+//	forget          the command that removes a source, a group or a destination from the replicated state
 package problems

@@ -9,9 +9,10 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
-// listForecasts returns a sentence for each limit that will be reached soon, so that a destination's own limit does not
-// hide the disk's limit. action is empty if the disk's limit is among them. It returns nothing until the forecast has
-// held for disk.GrowthWindow, so that a short burst is not reported.
+// listForecasts returns a sentence for each size limit that a growing backlog will reach within disk.FullSoon: that of
+// this node's log, and the max_backlog_bytes of each destination that reaches it even earlier. action is the advice for
+// such a destination. It is empty if the log itself will be full, so that the caller's general advice applies. Nothing
+// is returned until the forecast has held for disk.GrowthWindow, so that a short burst is not reported.
 func (l *Observation) listForecasts() (sentences []string, action string) {
 	if l.Disk.FillsSince.IsZero() || l.Now.Sub(l.Disk.FillsSince) < disk.GrowthWindow {
 		return nil, ""

@@ -55,7 +55,8 @@ func (h *History) Read() Past {
 	return h.past
 }
 
-// AddPoints adds a point for each destination, if historyInterval has passed since the last points.
+// AddPoints records the present backlog of each destination for the plots of the status page, at most once per
+// historyInterval. It forgets points older than HistoryLength, and destinations that no longer exist.
 func (h *History) AddPoints(destinations []fsm.Destination, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -74,7 +75,7 @@ func (h *History) AddPoints(destinations []fsm.Destination, now time.Time) {
 	h.past.Backlogs = backlogs
 }
 
-// AddNote adds an event that is about no problem.
+// AddNote adds a line to the status page's list of events that is not the start or end of a problem.
 func (h *History) AddNote(at time.Time, text string) { h.addEvent(Event{At: at, Text: text}) }
 
 // addEvent adds an event unless the history has it already. A node that has copied the leader's history finds the same problems itself.
@@ -112,7 +113,7 @@ func (p Past) backlogHasShrunk(destination string, samples uint64, now time.Time
 	return true
 }
 
-// StartTime returns the time of the oldest point, or now if there is none.
+// StartTime returns the time of the oldest recorded backlog size, where the plots begin, or now if there is none.
 func (p Past) StartTime(now time.Time) time.Time {
 	for _, points := range p.Backlogs {
 		if len(points) > 0 && points[0].At.Before(now) {

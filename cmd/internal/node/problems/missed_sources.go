@@ -33,7 +33,8 @@ func (p pairing) isUsual() bool {
 
 // isMissed reports whether a silent source should be reported. survivor is a source that still sends, or nil. A source
 // is reported only if it was a usual member of its group, and only for a limited time that grows with how long it was
-// one. So a pod that was replaced under a new name does not remain a problem.
+// one. So a pod that was replaced under a new name does not remain a problem. How long it sent alongside another source
+// is taken from the times of their requests, and from an estimate based on the replicated counters.
 func (l *Observation) isMissed(g *api.GroupStatus, silent, survivor *api.SourceStatus) bool {
 	if silent.LastRequestAt.IsZero() {
 		return l.isMissedSinceRestart(g, silent, survivor)
@@ -52,8 +53,11 @@ func (l *Observation) isMissed(g *api.GroupStatus, silent, survivor *api.SourceS
 	return p.isUsual() && silence <= reportedFor(p.together)
 }
 
-// isMissedSinceRestart is isMissed for a source that has sent nothing since all nodes were restarted. The times of its
-// requests are lost, so its silence is measured from the survivor's first request, or from the start of this node.
+// isMissedSinceRestart reports whether a source that has sent nothing since all nodes were restarted should be reported
+// as silent. survivor is a source of the group that still sends, or nil. The times of the silent source's requests are
+// lost, so its silence is measured from the survivor's first request, or from the start of this node. If the counters
+// show how long the two sent together, it is reported only if it was a usual member of the group, and for a time that
+// grows with how long it was one.
 func (l *Observation) isMissedSinceRestart(g *api.GroupStatus, silent, survivor *api.SourceStatus) bool {
 	if l.Now.Sub(g.NewestSampleAt) > missedMax { // the whole group has been gone for long
 		return false

@@ -40,6 +40,7 @@ func NewList(history *History) *List {
 
 type problemID struct{ kind, subject string }
 
+// idOf returns what identifies a problem from one update to the next, even if its text changes.
 func idOf(p *api.Problem) problemID { return problemID{p.Kind, p.Subject} }
 
 type knownProblem struct {

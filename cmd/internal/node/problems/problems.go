@@ -162,8 +162,8 @@ type Observation struct {
 // FindOwn returns the problems that each node finds for itself.
 func (l *Observation) FindOwn() []api.Problem { return l.findProblems(nodeProblems) }
 
-// FindAsLeader returns the problems of the whole cluster: own, those that only the leader finds, and those that the
-// other nodes report.
+// FindAsLeader returns the problems of the whole cluster: this node's (own, from FindOwn), those that only the leader
+// can find, and those that the other nodes report. If several nodes' logs are short of space, that is one problem.
 func (l *Observation) FindAsLeader(own []api.Problem) []api.Problem {
 	found := slices.Concat(own, l.findProblems(clusterProblems))
 	for name, report := range l.Reports {
@@ -174,7 +174,8 @@ func (l *Observation) FindAsLeader(own []api.Problem) []api.Problem {
 	return mergeDiskShort(found)
 }
 
-// FindWithoutLeader returns the problems of a node that knows no leader: own, and why it has none.
+// FindWithoutLeader returns the problems of a node that knows no leader: its own (from FindOwn), and one that says why
+// it has no leader.
 func (l *Observation) FindWithoutLeader(own []api.Problem) []api.Problem {
 	return slices.Concat(own, l.findProblems(leaderlessProblems))
 }

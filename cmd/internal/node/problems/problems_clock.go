@@ -31,6 +31,8 @@ func findClockDiffers(l *Observation, report func(api.Problem)) {
 	reportDisorderedTargets(l, report)
 }
 
+// describeClock returns the problem of a node whose clock is ahead of a reference, or behind it if ahead is negative.
+// reference names that other clock in words.
 func describeClock(node, reference string, ahead time.Duration) api.Problem {
 	is := "ahead of"
 	if ahead < 0 {

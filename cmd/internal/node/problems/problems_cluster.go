@@ -101,6 +101,7 @@ func findNodeDown(l *Observation, report func(api.Problem)) {
 	}
 }
 
+// findLevelHeld reports a cluster that cluster.max_feature_level keeps below the feature level of this version.
 func findLevelHeld(l *Observation, report func(api.Problem)) {
 	if p, isHeld := DescribeHeldLevel(l.FeatureLevel, l.Members, l.Version); isHeld {
 		report(p)
@@ -108,7 +109,8 @@ func findLevelHeld(l *Observation, report func(api.Problem)) {
 }
 
 // DescribeHeldLevel returns a problem if all reachable nodes run this version, but their configuration holds the
-// cluster at a lower feature level. During a rolling upgrade isHeld is false.
+// cluster at a lower feature level. During a rolling upgrade isHeld is false. level is the cluster's feature level, and
+// a member's Info.FeatureLevel is the highest that it agrees to.
 func DescribeHeldLevel(level uint64, members []cluster.NodeStatus, version string) (p api.Problem, isHeld bool) {
 	var holders []string
 	for _, m := range members {
@@ -165,7 +167,8 @@ func findConfigurationDiffers(l *Observation, report func(api.Problem)) {
 	})
 }
 
-// differingKeys lists the keys that are not the same on all nodes.
+// differingKeys returns the sorted configuration keys whose values are not the same on all nodes. Each node reports a
+// hash of the value of each key.
 func (l *Observation) differingKeys() (keys []string) {
 	for _, one := range l.Reports {
 		for key, hash := range one.Hashes {

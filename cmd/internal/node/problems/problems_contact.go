@@ -16,8 +16,9 @@ import (
 // running, so the advice must not be to start it.
 func hasKnownFailure(m cluster.NodeStatus) bool { return !m.Reachable && m.Failure != "" }
 
-// describeFailedMembers returns the text and the action for a node that has no leader, and knows why it cannot talk to
-// some members.
+// describeFailedMembers returns the text and the action of the problem no_majority, for a node that knows why it cannot
+// connect to some members, such as a TLS error. Members that are unreachable for no known reason (absent) are probably
+// stopped, so the action also advises starting them.
 func (l *Observation) describeFailedMembers() (sentence, action string) {
 	var names, failures, absent []string
 	for _, m := range l.Members {
@@ -56,7 +57,9 @@ var failureAdvice = []struct {
 	{[]string{"is not responding"}, "Check whether the process there is suspended or overloaded, and whether a proxy is in between."},
 }
 
-// adviseOnFailures says what to do about failed contacts, and about the nodes that accept no connection.
+// adviseOnFailures returns the action for nodes that cannot be reached. failures are the error messages of the
+// connections; the advice is chosen by words in them. absent are the nodes that accept no connection, which the
+// operator should start.
 func adviseOnFailures(failures, absent []string) string {
 	all := strings.Join(failures, "\n")
 	var actions []string

@@ -102,7 +102,8 @@ func (l *Observation) describeSlowDelivery(d egress.Status) api.Problem {
 }
 
 // findDestinationBehind finds destinations that are paused, or accept samples more slowly than they arrive. It also
-// finds backlogs that have reached their max_backlog_bytes and so cause all writes to be rejected.
+// finds backlogs that have reached their max_backlog_bytes and so cause all writes to be rejected. A destination counts
+// as behind once its oldest batch has waited behindAfter longer than batch_send_deadline (Deadline) intends.
 func findDestinationBehind(l *Observation, report func(api.Problem)) {
 	full := map[string]bool{}
 	for _, over := range l.OversizedBacklogs {
@@ -189,7 +190,8 @@ func (l *Observation) describeUnconfigured(d fsm.Destination) api.Problem {
 	return p
 }
 
-// ConfiguredOn lists the nodes whose files name a destination.
+// ConfiguredOn returns the sorted names of the nodes whose configuration has a destination. A node's report has a hash
+// for each of its destinations, under the key "remote_write NAME".
 func ConfiguredOn(destination string, reports map[string]NodeReport) (nodes []string) {
 	for name, report := range reports {
 		if report.Hashes["remote_write "+destination] != "" {
@@ -220,6 +222,7 @@ func findSeriesRefused(l *Observation, report func(api.Problem)) {
 }
 
 // findTenantRefused finds tenants whose samples are waiting while the destination accepts the samples of other tenants.
+// An entry with a Group means that only that group of the tenant is refused.
 func findTenantRefused(l *Observation, report func(api.Problem)) {
 	for _, d := range l.Destinations {
 		for _, refused := range d.Tenants {

@@ -46,8 +46,10 @@ type dropCount struct {
 	since, last time.Time // when the first and the last of the counted samples were dropped
 }
 
-// Update returns the counts after the replicated counters were read again. The first call only stores the totals, because this node does
-// not know when those samples were dropped.
+// Update returns the counts of recent drops, by destination and reason, after the replicated counters were read again.
+// What a counter has gained since the last call counts as dropped now. The first call, on a nil map, only stores the
+// totals, because this node does not know when those samples were dropped. Held samples that were never replayed are
+// tracked too, under the reason unheld.
 func (c DropCounts) Update(destinations []fsm.Destination, now time.Time) DropCounts {
 	next := make(DropCounts, len(destinations))
 	for _, d := range destinations {
@@ -178,14 +180,16 @@ func (l *Observation) describeWorstDrop(destination string) (api.Problem, bool) 
 	return api.Problem{}, false
 }
 
+// isSetToV2 reports whether a destination is configured to send remote write 2.0.
 func (l *Observation) isSetToV2(destination string) bool {
 	return slices.ContainsFunc(l.Config.RemoteWrite, func(r config.RemoteWrite) bool {
 		return r.Name == destination && r.ProtobufMessage == config.MessageV2
 	})
 }
 
-// describeLargeLoss returns the problem for a large out-of-order loss. It is reported without waiting for
-// outOfOrderAfter, because egress has ruled out repeated requests as the cause.
+// describeLargeLoss returns the problem for a minute in which the storage refused more than 1% of a group's samples as
+// out of order. Such refusals are harmless if the samples were merely sent twice, so they are normally reported only
+// after outOfOrderAfter. loss excludes samples that may have been sent twice, so it is reported immediately.
 func (l *Observation) describeLargeLoss(destination string, loss egress.GroupLoss) api.Problem {
 	age := max(l.Now.Sub(loss.Time), time.Second)
 	return api.Problem{

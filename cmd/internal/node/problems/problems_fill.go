@@ -12,8 +12,9 @@ import (
 	"github.com/highlander-io/highlander/ingest"
 )
 
-// reportLackingSources reports each source that is missing targets which another source scrapes. It returns the groups
-// that these reports, or the problem sources_differ, already explain.
+// reportLackingSources reports each source that is missing targets which another source (lack.Other) scrapes. It skips
+// groups whose sources are not replicas (Differ) or have different configurations, which sources_differ reports. It
+// returns the groups in which missing targets or unrelated sources explain why one source sends less than another.
 func reportLackingSources(l *Observation, report func(api.Problem)) (explained map[fsm.GroupID]bool) {
 	explained = map[fsm.GroupID]bool{}
 	for group := range l.DiscardedStrangers {
@@ -52,6 +53,7 @@ func jobsText(jobs []string) string {
 	return fmt.Sprintf(" of %s %s", text.VerbForm(len(jobs), "job", "jobs"), text.List(printableNames(jobs)))
 }
 
+// printableNames returns a copy of names in which unprintable characters are replaced.
 func printableNames(names []string) []string {
 	names = slices.Clone(names)
 	for i := range names {

@@ -130,8 +130,8 @@ func (l *Observation) silentGroups(found []api.Problem) (silent []api.Problem) {
 	return silent
 }
 
-// hasKeptSending reports whether a group has a standby or has been sending for a while, unlike a job that pushed only
-// once.
+// hasKeptSending reports whether a group has had a standby, or a source that sent for at least api.SilentAfter. Only
+// such a group is expected to continue, unlike a job that pushed only once.
 func hasKeptSending(g *api.GroupStatus) bool {
 	return g.Standby.Requests > 0 || slices.ContainsFunc(g.Sources, func(s api.SourceStatus) bool {
 		return s.LastRequestAt.Sub(s.FirstRequestAt) >= api.SilentAfter
@@ -147,7 +147,7 @@ func describeSilence(group *api.GroupStatus, gap *api.Gap) api.Problem {
 	}
 	p := api.Problem{
 		Subject: SubjectOf(group.ID(), ""), Since: gap.From,
-		Text:   text.Capitalize(GroupText(group.ID())) + " has stopped sending",
+		Text: text.Capitalize(GroupText(group.ID())) + " has stopped sending",
 		Action: fmt.Sprintf("Start its senders, or fix their connection to highlander. If the group is permanently gone: "+
 			"`highlander gap acknowledge %d`", gap.ID),
 	}

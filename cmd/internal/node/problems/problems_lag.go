@@ -66,7 +66,9 @@ func (t lagTrend) with(newest time.Time, lag time.Duration, now time.Time) lagTr
 	return t
 }
 
-// lagOf returns the age of a source's newest known sample, and whether that is too old for a source that is sending.
+// lagOf returns the age of a source's newest known sample, and whether that is too old for a source that is sending. A
+// silent source, or one whose clock is ahead, has its own problem. While all writes are rejected (Rejection), every
+// source falls behind, so none counts.
 func (l *Observation) lagOf(g *api.GroupStatus, source *api.SourceStatus) (lag time.Duration, isOld bool) {
 	if l.Rejection != nil || source.IsSilent(l.Now) || isAhead(source) || source.NewestSampleAt.IsZero() {
 		return 0, false
@@ -100,7 +102,8 @@ func findSourceBehind(l *Observation, report func(api.Problem)) {
 }
 
 // lagAdvice returns the action for a source that is behind. It suggests changing queue_config only if the lag persists,
-// because that change discards the unsent samples.
+// because that change discards the unsent samples. isStuck means that the lag has hardly shrunk in the last
+// trendPeriod.
 func (l *Observation) lagAdvice(source string, isStandby, isStuck bool) string {
 	action := fmt.Sprintf("Wait: it may be catching up. Do not restart Prometheus %s or change its remote_write now, "+
 		"because it would skip its unsent samples.", text.Name(source))

@@ -30,6 +30,8 @@ func StandsFor(p *api.Problem, g *api.GroupStatus, now time.Time) bool {
 }
 
 // reportTogether reports up to separateGroupsMax problems individually. It combines more than that into one problem.
+// found has one problem for each group, and subject says what they have in common: all their sources are silent
+// (subjectSilent), or only one still sends.
 func reportTogether(found []api.Problem, subject string, report func(api.Problem)) {
 	if len(found) <= separateGroupsMax {
 		for _, p := range found {

@@ -51,6 +51,7 @@ const syncSlow = 500 * time.Millisecond
 // stalledAfter is how long a single write must wait for its disk to be a problem.
 const stalledAfter = 2 * time.Second
 
+// leads reports whether this node is the leader.
 func (l *Observation) leads() bool {
 	return slices.ContainsFunc(l.Members, func(m cluster.NodeStatus) bool { return m.Leader && m.Name == l.Self })
 }

@@ -64,6 +64,7 @@ func (l *Observation) nodeUpSince(path string) (since time.Time) {
 	return since
 }
 
+// isNode reports whether name is the name of a node of the cluster. Paths are usually named after their nodes.
 func (l *Observation) isNode(name string) bool {
 	return slices.ContainsFunc(l.Members, func(m cluster.NodeStatus) bool { return m.Name == name })
 }
@@ -90,8 +91,9 @@ func (l *Observation) describeSilentPaths(group fsm.GroupID, server *api.SourceS
 	}
 }
 
-// reportPathIgnored reports highlander_path in a cluster that cannot tell paths apart yet. It reports nothing from
-// feature level 7 on, because item then dates from before the upgrade.
+// reportPathIgnored reports that a sender uses the URL parameter highlander_path, which is ignored below feature level
+// 7. item describes the last such request. It is remembered for a while, so once the cluster has reached level 7 it is
+// outdated, and nothing is reported.
 func reportPathIgnored(l *Observation, item ingest.Ignored, report func(api.Problem)) {
 	if l.FeatureLevel >= fsm.Level7 {
 		return

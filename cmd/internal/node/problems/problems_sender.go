@@ -49,7 +49,9 @@ func findSenderOptionIgnored(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// reportRejectedPair reports tenants whose writes must wait for the feature level that can tell them apart.
+// reportRejectedPair reports a sender that names its tenant with a pair of headers, AccountID and ProjectID, as
+// VictoriaMetrics does. The cluster cannot tell such tenants apart below feature level 5, and rejects their writes.
+// item describes the last such request; from level 5 on it is outdated, and nothing is reported.
 func reportRejectedPair(l *Observation, item ingest.Ignored, report func(api.Problem)) {
 	if l.FeatureLevel >= fsm.Level5 {
 		return

@@ -129,6 +129,7 @@ func forgetCommands(g *api.GroupStatus) string {
 	return strings.Join(commands, ", then ")
 }
 
+// silentText returns "a is silent", or "a and b are silent".
 func silentText(sources []string) string {
 	return fmt.Sprintf("%s %s silent", text.List(sources), text.VerbForm(len(sources), "is", "are"))
 }
@@ -159,7 +160,7 @@ const queueWarning = " Change a server's remote_write only after it has caught u
 
 // findSourceTwice finds several servers that send under the name of one source. highlander takes them for one source,
 // so it cannot deduplicate them. Apart means that they scrape different targets, so they need separate groups rather
-// than separate names.
+// than separate names. Conflicts between senders without a name are left to findSourceUnnamed.
 func findSourceTwice(l *Observation, report func(api.Problem)) {
 	for _, c := range l.NameConflicts {
 		if c.Unnamed {

@@ -47,6 +47,8 @@ func findSamplesTooOld(l *Observation, report func(api.Problem)) {
 	}
 }
 
+// describeHeld returns the problem of a destination with held samples: until when the log keeps them, and how to make
+// the storage accept them in a replay.
 func (l *Observation) describeHeld(name string, held *api.HeldSamples) api.Problem {
 	return api.Problem{
 		Effect: api.DataAtRisk, Subject: name, Text: name + " has refused samples as too old: they can be sent again",
@@ -64,8 +66,9 @@ func (l *Observation) ageLimit(name string) time.Duration {
 	return 0
 }
 
-// heldAdvice says what must change before held samples can be sent again. Like the out-of-order window,
-// sample_age_limit must leave the operator an hour to do so.
+// heldAdvice says what must change before held samples can be sent again: the storage's out-of-order window must reach
+// back to the oldest of them. It also advises raising the destination's sample_age_limit if that sample exceeds it, or
+// will within the hour that the operator may need, because highlander would not send the sample.
 func (l *Observation) heldAdvice(name string, held *api.HeldSamples) string {
 	advice := windowAdvice(l.Now, held.OldestAt)
 	if limit := l.ageLimit(name); limit > 0 && l.Now.Sub(held.OldestAt)+time.Hour > limit {
@@ -81,8 +84,9 @@ func describeLost(p api.Problem) api.Problem {
 	return p
 }
 
-// windowAdvice says which out-of-order window to set in the storage. The suggested window leaves the operator one to
-// two hours to apply it.
+// windowAdvice says which out-of-order window the storage needs to accept a sample from the time oldest. The samples
+// keep ageing, so the suggested window is one to two hours longer than their present age. If oldest is zero, the advice
+// names no value.
 func windowAdvice(now, oldest time.Time) string {
 	window := "raise out_of_order_time_window"
 	if !oldest.IsZero() {
@@ -92,6 +96,7 @@ func windowAdvice(now, oldest time.Time) string {
 		"Thanos has --tsdb.out-of-order.time-window.", window)
 }
 
+// replayAdvice returns the commands that replay or discard the held samples of a destination.
 func replayAdvice(name string) string {
 	return fmt.Sprintf("Then send them again: `highlander destination replay %s`. To discard them: `highlander destination replay --give-up %[1]s`",
 		text.Arguments(name))

@@ -43,12 +43,13 @@ func findSourcesDiffer(l *Observation, report func(api.Problem)) {
 const unrelatedSourcesAdvice = "Give each server, shard or site its own group, with highlander_group in the URL. If they are a pair, " +
 	"configure the label that tells them apart as replica in sources.labels." + queueWarning
 
-// hasUnnamedSenders reports whether several senders without names write to a group.
+// hasUnnamedSenders reports whether several senders without names write to a group. A conflict without a Source means
+// that they send from different addresses, each of which counts as a source.
 func (l *Observation) hasUnnamedSenders(group fsm.GroupID) bool {
 	return slices.ContainsFunc(l.NameConflicts, func(c ingest.NameConflict) bool { return c.Group == group && c.Source == "" })
 }
 
-// fillsOf returns the fill status of a group, or an empty status if there is none.
+// fillsOf returns what the leader has found by comparing the sources of a group, or an empty status if it has nothing.
 func (l *Observation) fillsOf(group fsm.GroupID) *ingest.FillStatus {
 	if i := slices.IndexFunc(l.Fills, func(f ingest.FillStatus) bool { return f.Group == group }); i >= 0 {
 		return &l.Fills[i]

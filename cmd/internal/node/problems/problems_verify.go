@@ -19,12 +19,14 @@ func (l *Observation) destinationFlag(name string) string {
 	return " --destination=" + text.ShellWord(name)
 }
 
+// verifyCommand returns the command line with which an operator verifies a destination.
 func (l *Observation) verifyCommand(destination string) string {
 	return "highlander verify" + l.destinationFlag(destination)
 }
 
-// findVerifyFindings reports open findings only if verify is scheduled with verify.every. Otherwise an operator has
-// already seen the report, or the unit of a timer has failed.
+// findVerifyFindings reports destinations with open findings, and gives the command that repeats the check of the
+// newest one. It does so only if verify is scheduled with verify.every, because nobody reads the output of those runs.
+// Any other run was started by an operator or an external timer, which has received the result itself.
 func findVerifyFindings(l *Observation, report func(api.Problem)) {
 	for _, v := range l.Verifications {
 		if v.EverySeconds == 0 || len(v.OpenFindings) == 0 {

@@ -6,7 +6,9 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/api"
 )
 
-// findWindowDiffers finds destinations that refuse a sample which the out_of_order_time_window of the configuration allows.
+// findWindowDiffers finds destinations whose storage has refused a sample as too old, although the
+// out_of_order_time_window in highlander's configuration says that it accepts that age. newest_first, which sends new
+// samples ahead of the backlog, relies on that window, and so is suspended.
 func findWindowDiffers(l *Observation, report func(api.Problem)) {
 	for _, d := range l.Destinations {
 		if d.WindowRefusal == "" {
