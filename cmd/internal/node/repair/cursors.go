@@ -15,7 +15,9 @@ type cursor struct {
 	letters uint64          // samples of dead letters that no command has counted yet
 }
 
-// newCursor returns the cursor of a destination that is registered at an index of the new log.
+// newCursor returns the cursor with which the rebuild restores the progress of a destination. old is the destination in
+// the old state, and registered is the index of the entry that registers it in the new log, where the cursor starts. A
+// running replay is left out.
 func newCursor(old *fsm.Destination, registered uint64) *cursor {
 	c := &cursor{old: old.WithoutReplay(), next: newMove(old.Name, registered), apart: map[string]bool{}}
 	c.old.Holds = slices.Clone(old.Holds)

@@ -38,6 +38,13 @@
 //	retention       how long, and in how much space, the log keeps delivered samples for replays
 //	gap             a period whose samples are missing. The type gap, however, is a run of lost entries
 //	feature level   the format version that all nodes have agreed on; fsm.Level5 is level 5
+//	lost entry      an entry of the old log that is missing or cannot be read
+//	whole           describes an entry or a snapshot that is intact
+//	main cursor     the cursor that delivers all batches for which a destination has no lane
+//	move            a command that advances a cursor, and counts what became of the samples that it passes
+//	deferred        describes a batch that the main cursor has passed without delivering it, leaving it to a lane
+//	overtaken       describes a part of a backlog that newest_first has sent newer samples ahead of
+//	builder         the writer of the new log. Its field old is the survey, and its field state is the new log's state
 //
 // # Invariants
 //

@@ -7,8 +7,9 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// writeGaps restores the list of gaps and the interval of each group, and adds a gap for what the repair has lost. It
-// omits provisional gaps, which have no ID yet. Below feature level 5, the state has no list of gaps.
+// writeGaps restores the list of gaps, and adds a gap for what the repair of this node has lost. It also restores each
+// group's usual scrape interval (GapWatch), by which later gaps are detected. It omits gaps without an ID, which are
+// provisional because their samples may still arrive. Below feature level 5, the state has no list of gaps.
 func (b *builder) writeGaps(loss datadir.Loss, node string) {
 	if b.old.level < fsm.Level5 {
 		return

@@ -42,8 +42,9 @@ type progress struct {
 	hasLanes bool
 }
 
-// recordMove notes a cursor command that follows a lost entry. It serves only to estimate the loss. If the command
-// involves a lane, the main cursor no longer shows what was delivered.
+// recordMove notes how far a cursor command that follows a lost entry has moved a destination. It serves only to
+// estimate the loss. If the command moves a lane (Apart) or defers batches to one, the main cursor no longer shows what
+// was delivered, so the destination's later commands are ignored.
 func (s *survey) recordMove(d *fsm.Destination, move *fsm.CursorMove) {
 	if move.Apart || len(move.Deferred) > 0 {
 		s.recordLane(d)
@@ -69,7 +70,9 @@ func (s *survey) deliveredTo(d *fsm.Destination) uint64 {
 	return lowest.Cursor
 }
 
-// describeLoss counts all lost entries, and describes those that a destination had not passed.
+// describeLoss returns the number of all lost entries, and the part of them that costs samples: the entries that at
+// least one destination had not passed yet. The period of that loss reaches from the intact batch before those entries
+// to the intact batch after them.
 func (s *survey) describeLoss(now time.Time) (all uint64, loss datadir.Loss) {
 	for _, lost := range s.lost {
 		all += lost.to - lost.from

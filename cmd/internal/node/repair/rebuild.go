@@ -105,7 +105,8 @@ func (b *builder) writeSettings() {
 	}
 }
 
-// writeTenants writes the headers of the tenants that do not use just fsm.UsualTenantHeader.
+// writeTenants restores which HTTP headers name each tenant, so that its samples are delivered with the same headers as
+// before. A tenant that uses only X-Scope-OrgID, the default, needs no entry.
 func (b *builder) writeTenants() {
 	tenants := maps.Clone(b.old.tenants)
 	for _, g := range b.old.state.Groups() {
@@ -121,7 +122,8 @@ func (b *builder) writeTenants() {
 }
 
 // registeredAt returns the time for the entry that registers a destination again. From feature level 9 on, the state
-// records this time, and the destination inherits no gap from before it.
+// records when a destination was added, and does not hold it responsible for gaps from before that time. So the
+// original time must be kept. Below that level, the time of the repair is used.
 func (b *builder) registeredAt(d *fsm.Destination) int64 {
 	if b.old.level < fsm.Level9 {
 		return b.now
@@ -227,7 +229,8 @@ func (b *builder) passBatch(c *cursor, index uint64, batch *fsm.Batch) {
 	move.DeadLetter, move.Delivered = move.DeadLetter+letters, move.Delivered+samples-held-letters
 }
 
-// moveCursor writes the cursor's pending move, unless it is empty.
+// moveCursor writes the move that has accumulated in c.next to the new log, unless it is empty, and begins the next
+// move where that one ends.
 func (b *builder) moveCursor(c *cursor) {
 	if c.next.To > c.next.From {
 		c.next.Time = b.now
@@ -244,7 +247,8 @@ func newMove(destination string, at uint64) fsm.CursorMove {
 }
 
 // writeSources restores the current sources, weights and pins. Only a switchover makes a source known to the state, so
-// a source that has a weight or a pin, but no batch in the log, is made current briefly.
+// a source that has a weight or a pin, but no batch in the log, is made current briefly. If entries were lost, the old
+// state may have missed a switchover, so the source of the group's last batch stays current.
 func (b *builder) writeSources() {
 	for _, old := range b.old.state.Groups() {
 		current, _, _ := b.state.Current(old.ID)
@@ -273,7 +277,9 @@ func (b *builder) writeSources() {
 	}
 }
 
-// introduce makes a source known to the new state. It does nothing for an empty name.
+// introduce makes a source known to the new state, so that a later command can name it. The only way to do that is a
+// switchover to it, so the caller must restore the current source afterwards. It does nothing for an empty name or a
+// known source.
 func (b *builder) introduce(id fsm.GroupID, source string) {
 	if group, _ := b.state.Group(id); source != "" && group.FindSource(source) == nil {
 		b.switchOver(id, source, b.now)

@@ -117,7 +117,8 @@ func (o *Options) build(ctx context.Context) (api.Repair, error) {
 	return result, err
 }
 
-// isUndamaged reports whether a node would find no damage in a directory.
+// isUndamaged reports whether a node would find no damage in a directory: the log passes its checks, no entry is lost,
+// the log reaches at least to the snapshot, and Raft's stored term and vote match the log and the node's identity.
 func isUndamaged(dir string, id cluster.Identity, old *survey) bool {
 	report, err := wal.Verify(old.logDir)
 	return err == nil && len(report.Problems) == 0 && len(old.lost) == 0 && old.last > 0 && old.last >= old.snapshot &&
@@ -188,7 +189,9 @@ func (o *Options) writeDir(ctx context.Context, dir string, own cluster.NodeStat
 	return result, errors.Join(err, os.Mkdir(filepath.Join(dir, asideDir), 0o750), syncDir(dir))
 }
 
-// writeNotes writes knownFile and the loss file, which tell the node what the new log cannot record about the repair.
+// writeNotes writes two files with what the new log cannot record about the repair. If entries were lost, knownFile
+// lists the destinations that were found, so that the next start can add a missing one. If undelivered entries were
+// lost, the loss file describes them for the status, together with a recent earlier loss.
 func (o *Options) writeNotes(dir string, old *survey, loss datadir.Loss) error {
 	if !old.isExact {
 		if err := writeJSON(filepath.Join(dir, knownFile), slices.Sorted(maps.Keys(old.destinations))); err != nil {

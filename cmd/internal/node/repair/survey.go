@@ -19,6 +19,7 @@ import (
 // span is the range of log indexes (from, to].
 type span struct{ from, to uint64 }
 
+// has reports whether a log index is within the span, which excludes from and includes to.
 func (s span) has(index uint64) bool { return s.from < index && index <= s.to }
 
 // survey is what can still be read from a damaged directory.
@@ -181,7 +182,9 @@ func (s *survey) readCommand(e wal.Entry, response any) {
 	}
 }
 
-// wasAccepted reports whether the node had accepted a batch. verdict is the rebuilt state's response to the batch.
+// wasAccepted reports whether the node had accepted a batch for delivery. verdict is the rebuilt state's response to
+// the batch. A postponed batch is only a copy for the next leader, and is never accepted. For a batch up to the
+// snapshot, the snapshot has the answer. After a lost entry, a batch counts as accepted in case of doubt.
 func (s *survey) wasAccepted(index uint64, b *fsm.Batch, verdict any) bool {
 	switch {
 	case b.Flags&fsm.FlagPostponed != 0:
