@@ -38,7 +38,8 @@ func (r *Reporter) oldestWaitingSample(d *fsm.Destination) time.Time {
 }
 
 // describeOvertaken describes the part of a backlog that newer samples have overtaken because of newest_first, or
-// returns nil. While the destination is up, it estimates how long sending that part will take.
+// returns nil. From and To enclose that part, and FreshSeconds is how far the storage is behind with the newer samples.
+// While the destination is up, it estimates how long sending the overtaken part will take.
 func describeOvertaken(o *egress.Overtaken, d *api.DestinationStatus, now time.Time) *api.Overtaken {
 	if o == nil {
 		return nil

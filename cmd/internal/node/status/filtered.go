@@ -19,8 +19,10 @@ type filterStreak struct {
 	first, last      time.Time // when samples were filtered after the last one that passed; zero if none were
 }
 
-// update returns the streaks after the counters were read again. passed counts the samples that have left the backlog
-// in any way other than relabelling. A streak grows while only filtered rises, and ends when passed changes.
+// update tracks, by destination, for how long write_relabel_configs have been dropping every sample. It returns these
+// streaks after the replicated counters were read again. filtered counts the samples that the rules have dropped, and
+// passed those that have left the backlog in any other way. A streak grows while only filtered rises, and ends when
+// passed changes.
 func (known filterStreaks) update(destinations []fsm.Destination, now time.Time) filterStreaks {
 	next := make(filterStreaks, len(destinations))
 	for i := range destinations {
@@ -41,7 +43,8 @@ func (known filterStreaks) update(destinations []fsm.Destination, now time.Time)
 	return next
 }
 
-// since returns when the streak began, or the zero time if it is still short.
+// since returns the time from which a destination's write_relabel_configs have dropped every sample. It returns the
+// zero time if they have done so for less than allFilteredAfter.
 func (s filterStreak) since() time.Time {
 	if s.last.Sub(s.first) < allFilteredAfter {
 		return time.Time{}

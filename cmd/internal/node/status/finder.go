@@ -155,7 +155,9 @@ func (f *Finder) isHealthy(subject string) bool {
 		slices.ContainsFunc(f.deps.Node.Nodes(), func(m cluster.NodeStatus) bool { return m.Name == subject && m.Reachable })
 }
 
-// observeThisNode collects the facts that this node knows without asking the leader.
+// observeThisNode collects the facts that this node knows without asking the leader. They are the input of the rules in
+// package problems, whose Observation explains the fields. Certificates are read from disk, so they are cached between
+// calls.
 func (f *Finder) observeThisNode(now time.Time) *problems.Observation {
 	if time.Since(f.certificatesAt) >= certificateInterval {
 		f.certificates, f.certificatesAt = f.deps.Config().Certificates(), time.Now()
@@ -179,6 +181,8 @@ func (f *Finder) observeThisNode(now time.Time) *problems.Observation {
 }
 
 // observeCluster adds to l the facts that only the leader knows. It also returns them as the view that followers copy.
+// These facts are the sources and their differences as ingest sees them, the state of delivery as egress sees it, why
+// writes are rejected, and the other nodes' reports. problems.Observation explains the fields.
 func (f *Finder) observeCluster(l *problems.Observation) leaderView {
 	groups, _ := f.deps.State.LargestGroups(shownBytesMax)
 	l.Fills = f.deps.Ingest.Fills()

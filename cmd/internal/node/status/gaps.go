@@ -17,6 +17,8 @@ func (r *Reporter) ServeGaps(w http.ResponseWriter, _ *http.Request) {
 	api.Respond(w, http.StatusOK, r.Unattended().Gaps())
 }
 
+// summarizeGaps returns the summary of the gaps for the status document. It ignores ongoing silences that are still too
+// short to report.
 func (r *Reporter) summarizeGaps() *api.GapSummary {
 	records, since := api.ShownGaps(r.deps.State, r.deps.Now())
 	return api.SummarizeGaps(records, since, r.deps.Now())

@@ -13,7 +13,8 @@ import (
 // Ingest and egress start from scratch with each leadership. This file combines their status with what the cluster knew
 // before: the replicated history, and the previous leader's view.
 
-// deliveryStatus returns the status of egress, with the states and times that began before this leadership.
+// deliveryStatus returns the state of delivery to each destination. Egress starts from scratch under each leader, so an
+// outage or a state that began earlier is taken, with its start time, from the replicated history and the last view.
 func (r *Reporter) deliveryStatus() []egress.Status {
 	list, view := r.deps.Egress.Status(), r.view.Load()
 	for i := range list {
@@ -47,8 +48,9 @@ func continueOutage(s *egress.Status, history fsm.DeliveryHistory, lastState str
 	}
 }
 
-// continueState keeps the start time of a state that has not changed. last is empty after a restart of all nodes. A new
-// leader would otherwise date every state from its own election.
+// continueState keeps the start time of a destination's state of delivery, such as up or paused, if that state has not
+// changed. A new leader would otherwise date every state from its own election. last is the destination in the previous
+// view; it is empty after a restart of all nodes.
 func continueState(s *egress.Status, last *api.DestinationStatus) {
 	isSame := last.State == s.State && last.URL == s.URL
 	if isSame && !last.Since.IsZero() && (s.Since.IsZero() || last.Since.Before(s.Since)) {
@@ -69,7 +71,8 @@ type missedScrapes struct {
 }
 
 // with returns the count plus the scrapes that this leader's table of the group's series has found missing since the
-// last view. Each table counts from 0, whereas the total continues across tables and leaders.
+// last view. Each table counts from 0, whereas the total continues across tables and leaders. m.own is the table's
+// count that the total already includes.
 func (m missedScrapes) with(table *ingest.FillStatus) missedScrapes {
 	if table.MissedScrapes < m.own { // it is a new table
 		m.own = 0

@@ -119,6 +119,7 @@ func (m scrape) sendGroup(g *fsm.Group, sources []api.SourceStatus) {
 	}
 }
 
+// sendDestination sends the metrics of one destination: what became of its samples, its backlog, and its state.
 func (m scrape) sendDestination(d *api.DestinationStatus) {
 	of := m.withLabel("destination", d.Name)
 	of.counter("destination_samples_accepted_total", "Samples accepted since the destination was registered.", d.Samples.Accepted)
@@ -142,6 +143,8 @@ func (m scrape) sendDestination(d *api.DestinationStatus) {
 	of.gauge("destination_blocked", "Whether the destination refuses all writes until an operator changes something.", oneIf(d.State == "blocked"))
 }
 
+// sendProblems sends the number of current problems by kind and severity. Every combination is sent, with 0 if there is
+// no such problem, so that the series always exist.
 func (m scrape) sendProblems(list []api.Problem) {
 	type class struct{ kind, severity string }
 	counts := map[class]int{}
@@ -163,6 +166,7 @@ type scrape struct {
 	descs         map[string]*prometheus.Desc // by metric name; kept, because making a Desc takes longer than making a metric
 }
 
+// withLabel returns a copy of m that adds one more label to every metric that it sends.
 func (m scrape) withLabel(label, value string) scrape {
 	m.names, m.values = append(slices.Clip(m.names), label), append(slices.Clip(m.values), value)
 	return m
@@ -176,6 +180,8 @@ func (m scrape) counter(name, help string, value uint64) {
 	m.send(prometheus.CounterValue, name, help, float64(value))
 }
 
+// send sends one metric to the Prometheus registry, with the prefix highlander_ and the labels of m. The descriptor is
+// cached by name, so a name must always be sent with the same label names.
 func (m scrape) send(kind prometheus.ValueType, name, help string, value float64) {
 	if m.descs[name] == nil {
 		m.descs[name] = prometheus.NewDesc("highlander_"+name, help, m.names, nil)

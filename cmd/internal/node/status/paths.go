@@ -32,8 +32,9 @@ func foldPaths(sources []api.SourceStatus) []api.SourceStatus {
 	return servers
 }
 
-// describeServer returns the status of a server, based on its best path. A path that is silent or catching up therefore
-// does not make the server look unhealthy.
+// describeServer returns the status of a server, based on its best path: the current one, or else the standby with the
+// newest sample. A path that is silent or catching up therefore does not make the server look unhealthy. The counters
+// are the sums of all paths.
 func describeServer(name string, paths []api.SourceStatus) api.SourceStatus {
 	if len(paths) == 1 && paths[0].Name == name {
 		return paths[0]
@@ -106,7 +107,8 @@ func addPath(server, path *api.SourceStatus) {
 	})
 }
 
-// addServer stores a server in the view as one source for each path. It is the reverse of foldPaths.
+// addServer stores a server of a status document in the view. The document lists paths below their server, whereas the
+// view, like the state, has a separate source for each path.
 func (v *leaderView) addServer(group fsm.GroupID, server *api.SourceStatus) {
 	if len(server.Paths) == 0 {
 		v.sources[sourceID{group, server.Name}] = *server

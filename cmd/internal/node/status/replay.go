@@ -31,7 +31,8 @@ func (r *Reporter) describeHeld(d *fsm.Destination) *api.HeldSamples {
 	return &api.HeldSamples{Samples: held.Samples, Until: timeOf(held.Until), OldestAt: r.deps.Egress.OldestHeld(d).UTC()}
 }
 
-// LogLimit returns the lowest limit of the log among the nodes. isComplete is false if a node has not reported its own.
+// LogLimit returns how many bytes the log can take before writes are rejected. Every node holds the same log, so that
+// is the lowest limit among the nodes. isComplete is false if a node is unreachable or has not reported its limit.
 func (r *Reporter) LogLimit() (bytes int64, isComplete bool) {
 	members := r.deps.Node.Nodes()
 	reports := problems.ReadReports(members)

@@ -29,6 +29,13 @@
 //	verify          the command that compares a storage with the Prometheus servers
 //	feature level   the format version that all nodes have agreed on; fsm.Level5 is level 5
 //	ingest, egress  the packages that receive samples from sources, and that deliver them to destinations
+//	report          what a node tells the others about itself, including its own problems (problems.NodeReport)
+//	flow            the recent rates of accepted and delivered samples, as this node has measured them
+//	server          a source as operators see it: one Prometheus server with all its paths
+//	backfill        storing the new current source's buffered requests at a switchover
+//	registered      describes a destination that is in the state, and so has a backlog
+//	drop            discarding accepted samples, for example because the storage has refused them
+//	scrape          as a type: one scrape of this node's /metrics, to which its methods send metrics
 package status
 
 import (
@@ -299,7 +306,8 @@ func describeMembers(members []cluster.NodeStatus) []api.MemberStatus {
 
 // groupStatus describes the groups. It omits groups without samples, because metadata that names no group creates the
 // default group. tables has the leader's findings from comparing the sources of each group, such as missed scrapes and
-// missing targets.
+// missing targets. Each group gets its replicated counters, sources and past switchovers, its recent rate, and the
+// number of scrapes that no source had.
 func (r *Reporter) groupStatus(groups []fsm.Group, tables []ingest.FillStatus) []api.GroupStatus {
 	groups = slices.DeleteFunc(groups, func(g fsm.Group) bool { return g.Current == "" && g.Samples.Received == 0 })
 	list, fills := make([]api.GroupStatus, len(groups)), map[fsm.GroupID]ingest.FillStatus{}
@@ -393,9 +401,10 @@ func timeOf(ms int64) time.Time {
 	return time.UnixMilli(ms).UTC()
 }
 
-// destinationStatus joins the replicated state of the destinations with the leader's observations. The leader takes the
-// state of delivery from its own egress, and keeps the previous speeds until it has measured new ones. A follower takes
-// it from the leader's view, if that has the destination (told).
+// destinationStatus returns the status of each registered destination. Its cursor, backlog size and counters come from
+// the replicated state. Whether it is up, its last error and its speed are known only to the leader. The leader takes
+// them from its own egress (own), and keeps the previous speeds until it has measured new ones. A follower takes them
+// from the leader's view, if that has the destination (told).
 func (r *Reporter) destinationStatus() []api.DestinationStatus {
 	list, view := []api.DestinationStatus{}, r.view.Load()
 	for _, own := range r.deliveryStatus() {
@@ -436,7 +445,8 @@ func (r *Reporter) destinationStatus() []api.DestinationStatus {
 	return list
 }
 
-// withNewDrops merges the drops that this leader has seen into those that earlier leaders saw.
+// withNewDrops returns, for each reason to drop samples, the storage's last response that caused such a drop. known has
+// the responses that earlier leaders saw, and drops has this leader's, which replace them.
 func withNewDrops(known map[string]api.LastDrop, drops []egress.Drop) map[string]api.LastDrop {
 	all := map[string]api.LastDrop{}
 	maps.Copy(all, known)

@@ -10,6 +10,8 @@ import (
 // Unattended returns the facts that automatic verify and refill runs are based on.
 func (r *Reporter) Unattended() *unattended.Facts { return r.unattendedWith(r.destinationStatus()) }
 
+// unattendedWith returns the facts that automatic verify and refill runs are based on. It takes the status of the
+// destinations from the caller, because computing that reads the log.
 func (r *Reporter) unattendedWith(destinations []api.DestinationStatus) *unattended.Facts {
 	return &unattended.Facts{Now: r.deps.Now(), Started: r.started, Config: r.deps.Config(), State: r.deps.State, Destinations: destinations}
 }
