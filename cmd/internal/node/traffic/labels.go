@@ -58,6 +58,7 @@ type labelCount struct {
 	bytes  int
 }
 
+// isFull reports whether the remembered label values have reached their memory limit, so that no more are counted.
 func (c *labelCount) isFull() bool { return c.bytes >= valuesBytesMax }
 
 // add counts those label values of a series that it has not seen yet, except for the metric name. It remembers only

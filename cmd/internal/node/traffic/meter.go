@@ -4,15 +4,22 @@
 //
 // # Terms
 //
-//	log         the Raft log, which holds the accepted samples until they are delivered
-//	batch       one log entry with samples of one request
-//	group       the Prometheus servers of one tenant that scrape the same targets, usually an HA pair
-//	period      the last minute, which a reading describes
-//	amount      the samples, bytes, series and new series of a line, or of several
-//	new series  a series that occurs in the period, but not in the period before it
-//	pass        one walk over the end of the log, which may read only a sample of its entries
-//	backlog     the samples in the log that are not delivered to a storage yet
-//	log clock   the latest time at which any batch was written
+//	log            the Raft log, which holds the accepted samples until they are delivered
+//	batch          one log entry with samples of one request
+//	group          the Prometheus servers of one tenant that scrape the same targets, usually an HA pair
+//	period         the last minute, which a reading describes
+//	amount         the samples, bytes, series and new series of a line, or of several
+//	new series     a series that occurs in the period, but not in the period before it
+//	pass           one walk over the end of the log, which may read only a sample of its entries
+//	backlog        the samples in the log that are not delivered to a storage yet
+//	log clock      the latest time at which any batch was written
+//	reading        the result of one measurement of the period: an amount for each line
+//	line           a combination of group, job and metric name, or its number within a reading
+//	filter         the tenant, group, job and metric name to which a query is restricted; each is optional
+//	scanned batch  the batch that a decoder has decoded last
+//	series set     the hashes of the series seen so far. If there are too many, it keeps only a sample of them
+//	weight         how many series each series in that sample stands for
+//	rest           how long a reading is reused, which grows with the time that it took to make
 package traffic
 
 import (
@@ -81,7 +88,8 @@ type pass struct {
 	progress      func(part float64)
 }
 
-// newPass returns a pass over at least the last span of time, as far as the log has it.
+// newPass returns a pass over at least the last span of time, as far as the log has it. The pass reads at most
+// entriesMax entries, and stops once it has decoded bytesMax.
 func (m *Meter) newPass(span time.Duration, entriesMax int, bytesMax int64) *pass {
 	p := &pass{meter: m, entriesMax: entriesMax, bytesMax: bytesMax, progress: func(float64) {}}
 	first, err := m.Log.FirstIndex()
@@ -92,8 +100,9 @@ func (m *Meter) newPass(span time.Duration, entriesMax int, bytesMax int64) *pas
 	return p
 }
 
-// visit calls visit for the accepted batches, in the order of spread. It stops after entriesMax entries, or once the
-// returned sizes add up to bytesMax. It returns the fraction of the entries that it has read.
+// visit calls visit for the accepted batches of the pass. Their order is spread evenly over the range, so a pass that
+// stops early has read a fair sample. It stops after entriesMax entries, or once the returned sizes add up to bytesMax.
+// It returns the fraction of the entries that it has read.
 func (p *pass) visit(visit func(b *fsm.Batch) (decoded int)) (part float64) {
 	if p.entries == 0 {
 		return 1

@@ -24,7 +24,8 @@ type point[K comparable] struct {
 
 // Update records the current counters; the caller must not modify the map afterwards. It returns their rates per
 // second, and the time over which they were measured. A counter that is new or has decreased is measured from its first
-// reading.
+// reading. r.points has snapshots of all counters over the last Period, and r.firsts has those first readings. If the
+// clock has gone back, both are discarded.
 func (r *Rates[K]) Update(counters map[K]uint64, now time.Time) (rates map[K]float64, span time.Duration) {
 	if n := len(r.points); n > 0 && now.Before(r.points[n-1].at) {
 		r.points, r.firsts = nil, nil

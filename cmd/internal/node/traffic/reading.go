@@ -72,7 +72,8 @@ type counter struct {
 }
 
 // read measures the period that ends now. It also reads the previous period, to find which series are new. It calls
-// progress with values from 0 to 1.
+// progress with values from 0 to 1. If only a part of the entries could be read, the result is marked as estimated, and
+// perSecond, the factor that turns an amount into a rate, makes up for the rest.
 func (m *Meter) read(now time.Time, progress func(float64)) *reading {
 	r := &reading{at: now, lines: map[line]int{}, amounts: make([]amount, 1), labels: map[string]*api.TopLabel{}}
 	c := &counter{reading: r, series: seriesSet{limit: cmp.Or(m.ExactSeriesMax, exactSeriesMax)}}
@@ -126,7 +127,9 @@ func (c *counter) addEarlierSeries(p *pass) (isWhole bool) {
 	return part == 1 && reachesBack
 }
 
-// addBatch divides the stored bytes of a batch among its series, by their decoded sizes. It returns its decoded size.
+// addBatch adds the samples, bytes and series of a batch to their lines. The batch is stored compressed, so its bytes
+// are divided among its series in proportion to their decoded sizes. What belongs to no series goes to the group's line
+// without a metric. It returns the decoded size.
 func (c *counter) addBatch(b *fsm.Batch) int {
 	rest := amount{samples: float64(b.Counts.Samples()), bytes: float64(len(b.Body))}
 	size, err := c.scan(b)

@@ -20,16 +20,17 @@ const (
 	noLine = lineMask
 )
 
+// line returns the number of the line for which this series was counted, or noLine if it was not counted yet.
 func (e *seriesEntry) line() int { return int(*e & lineMask) }
 
-// setLine takes a number from 1 to noLine.
+// setLine records the number of the line for which this series is counted, from 1 to noLine.
 func (e *seriesEntry) setLine(n int) { *e = *e&^lineMask | seriesEntry(n) }
 
 // weight returns how many series each series in the sample represents.
 func (s *seriesSet) weight() int { return 1 << s.halved }
 
-// isInSample reports whether a hash starts with s.halved one bits. Before the first halving, that is true for every
-// hash.
+// isInSample reports whether the set keeps the series with this hash. Each time the set reaches its limit, it halves
+// its sample by requiring one more leading one bit; s.halved counts these. Before that, it keeps every series.
 func (s *seriesSet) isInSample(hash uint64) bool { return ^hash>>(64-s.halved) == 0 }
 
 // add returns the entry of a series, which is valid until the next call, or nil if the series is not in the sample. At

@@ -21,6 +21,7 @@ const defaultLines = 10
 // filter may have a value for tenant, group, job and metric. An empty value selects the series that have none.
 type filter url.Values
 
+// matches reports whether the filter allows this value for a key. A key that the filter does not have allows any.
 func (f filter) matches(key, value string) bool { return len(f[key]) == 0 || f[key][0] == value }
 
 func (f filter) hasGroup(id fsm.GroupID) bool {
@@ -46,7 +47,9 @@ func (m *Meter) Top(query url.Values, limit int) api.Top {
 // patience is how long a page, or a command that shows the progress, waits for a reading.
 const patience = time.Second
 
-// TopForPage is Top without a filter. While a large log is read, it returns the last result, or only the progress.
+// TopForPage returns the largest groups, jobs and metric names for the status page, at most limit of each. It waits
+// only briefly for a new reading. While a large log is still being read, it returns the previous result, or only the
+// progress if there is none.
 func (m *Meter) TopForPage(ctx context.Context, limit int) api.Top {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -57,7 +60,8 @@ func (m *Meter) TopForPage(ctx context.Context, limit int) api.Top {
 	return m.describe(r, nil, limit)
 }
 
-// topOrProgress is Top for the command, which asks again until there is a fresh result.
+// topOrProgress returns the largest groups, jobs and metric names that the query selects, from a fresh reading. If that
+// reading takes longer than patience, it returns only the progress, and `highlander top` asks again.
 func (m *Meter) topOrProgress(ctx context.Context, query url.Values, limit int) api.Top {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -137,7 +141,8 @@ func (r *reading) listLargest(s sums, by string, limit int) []api.TopLine {
 	return list[:min(len(list), limit)]
 }
 
-// ServeTop responds with Top. The query has the filter and the limit.
+// ServeTop responds with the largest groups, jobs and metric names of the last minute. The query has the filter, the
+// sort order and the limit. With api.TopProgressKey, the response may have only the progress of a slow reading.
 func (m *Meter) ServeTop(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	limit, err := strconv.Atoi(cmp.Or(query.Get("limit"), strconv.Itoa(defaultLines)))
