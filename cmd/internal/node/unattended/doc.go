@@ -28,6 +28,11 @@
 //	finding              a difference that verify has found; it is open until it is resolved or acknowledged
 //	proof                the accumulated results of verify for one destination
 //	feature level        the format version that all nodes have agreed on; fsm.Level5 is level 5
+//	storage              in names such as storageFacts: one destination, as the target of refills
+//	worker               the goroutine that runs the commands for one destination, one at a time
+//	reason               what a refill run is doing, is waiting for, or has ended with (api.RefillReason)
+//	pause                the backoff before the next run, which doubles while runs make no progress
+//	recheck              a verify run over the period of an open finding, to see whether it is resolved
 //
 // # Invariants
 //

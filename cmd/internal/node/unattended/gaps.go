@@ -20,9 +20,11 @@ const (
 	lagMax = 5 * time.Minute
 )
 
+// listGaps returns the gaps in the replicated state, except for ongoing silences that are still too short to report.
 func (f *Facts) listGaps() api.GapList { return api.NewGapList(api.ShownGaps(f.State, f.Now)) }
 
-// Gaps returns the list of gaps, each with the state of its unattended refills.
+// Gaps returns the list of gaps, each with the state of its unattended refills. LacksQueryURL marks the gap of a
+// destination that has no query URL, which a refill needs.
 func (f *Facts) Gaps() api.GapList {
 	list, queryable := f.listGaps(), f.queryable()
 	var storages []*storageFacts
@@ -46,7 +48,7 @@ func (f *Facts) Gaps() api.GapList {
 }
 
 // isAffectedBy reports whether the destination should have had the samples of a gap. That is true for its own gaps, and
-// for a group's gap that ended after s.since.
+// for a group's gap that ended after s.since. s.since is when the destination was added, or 0 for the first one.
 func (s *storageFacts) isAffectedBy(g *api.Gap) bool {
 	if g.Destination != "" {
 		return g.Destination == s.name
@@ -125,7 +127,8 @@ func reasonOf(record fsm.GapAttempts) (_ api.RefillReason, failure string) {
 	return api.RefillReason(reason), failure
 }
 
-// isWaiting reports whether reason means that a run exited because the refill cannot start yet.
+// isWaiting reports whether reason means that a run exited because the refill cannot start yet. That is every outcome
+// that does not count as an attempt.
 func isWaiting(reason api.RefillReason) bool {
 	return reason != "" && reason != api.RefillRunning && !isAttempt(reason)
 }
@@ -166,7 +169,8 @@ func (s *storageFacts) begin(g *api.Gap, record fsm.GapAttempts) fsm.GapAttempts
 	return record
 }
 
-// progressOfParent returns the refill progress of this destination on the group-wide gap from which g was inherited.
+// progressOfParent returns the refill progress of this destination on the group-wide gap from which g was inherited:
+// whether a run may have sent a part of it (mayResume), and whether the storage has confirmed all of it (hasSentAll).
 // Without it, the destination could be sent the same samples again under the new gap's ID.
 func (s *storageFacts) progressOfParent(g *api.Gap) (mayResume, hasSentAll bool) {
 	for _, parent := range s.listGaps().Gaps {
@@ -178,8 +182,9 @@ func (s *storageFacts) progressOfParent(g *api.Gap) (mayResume, hasSentAll bool)
 	return mayResume, hasSentAll
 }
 
-// end returns the record updated with the outcome of a run. MayResume stays set only if the gap now counts as refilled.
-// Otherwise begin allows the next run to send anyway. The failure message can be stored only from feature level 8 on.
+// end returns the record updated with the outcome of a run. MayResume lets the next run send although the gap already
+// counts as refilled. So it is cleared if the gap does not count as refilled, in which case the next run may send
+// anyway. The failure message can be stored only from feature level 8 on.
 func (s *storageFacts) end(g *api.Gap, record fsm.GapAttempts, attempt api.Attempt) fsm.GapAttempts {
 	if isAttempt(attempt.Reason) {
 		record.Count++

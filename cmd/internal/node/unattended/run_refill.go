@@ -10,6 +10,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
+// storage returns the present facts for refills at this worker's destination, such as the records of earlier runs.
 func (w *worker) storage() *storageFacts { return w.Facts().storage(w.destination) }
 
 // refillGaps refills the open gaps that are due at this worker's destination, one after another, if verify.refill_gaps
@@ -31,8 +32,9 @@ func (w *worker) refillGaps(ctx context.Context) error {
 	return nil
 }
 
-// refillIfDue refills a gap if it is due. It reloads the gap first, because the preceding runs may have taken a long
-// time. If the gap has to wait and has no record yet, it commits an empty one.
+// refillIfDue refills a gap if it is due and its pause is over. It reloads the gap first, because the preceding runs
+// may have taken a long time. If the gap has to wait and has no record yet (Gap is 0), it commits an empty one. An old
+// gap without a record is ignored, whereas one with a record is reported as given up.
 func (w *worker) refillIfDue(ctx context.Context, id uint64) error {
 	s := w.storage()
 	gaps := s.listGaps().Gaps

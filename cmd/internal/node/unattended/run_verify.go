@@ -69,7 +69,7 @@ type recheckState struct {
 }
 
 // runVerify runs verify for period p. The command records its own result, as in a manual run. If it does not, runVerify
-// records a failure.
+// records a failure. It detects that by whether the last run in the replicated state has changed.
 func (w *worker) runVerify(ctx context.Context, f *Facts, p fsm.Period, flags []string) error {
 	name, period := w.destination, api.NewPeriod(p)
 	before := f.State.Verification(name).Last

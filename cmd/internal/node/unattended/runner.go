@@ -84,7 +84,8 @@ func (w *worker) isReloaded() bool {
 	return !reflect.DeepEqual(w.backoff.section, w.Config().VerifyOf(w.destination))
 }
 
-// runDueWork refills gaps first, so that verify finds them closed.
+// runDueWork runs the refills and the verify run that are due at this destination, and then marks the worker as idle.
+// It refills gaps first, so that verify finds them closed. A changed configuration resets all pauses.
 func (w *worker) runDueWork(ctx context.Context) {
 	defer w.isBusy.Store(false)
 	if w.backoff.gaps == nil || w.isReloaded() {

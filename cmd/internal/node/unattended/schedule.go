@@ -39,7 +39,8 @@ func (f *Facts) mayVerify(name string) bool {
 }
 
 // knownPeriod returns the period whose samples passed through this cluster and should be in the storage by now. It
-// starts shortly after the cluster began to record gaps.
+// starts shortly after the cluster began to record gaps. It ends as long before now as samples may take to arrive,
+// which includes the destination's batch_send_deadline.
 func (f *Facts) knownPeriod(destination string) fsm.Period {
 	_, recordedSince := f.State.Gaps()
 	arrived := f.Now.Add(-arrivalTime - time.Duration(f.destination(destination).DeadlineSeconds)*time.Second)
