@@ -17,6 +17,7 @@ const (
 	daysBefore = 7
 )
 
+// startOfDay returns the last midnight in UTC at or before at. Both are in Unix milliseconds.
 func startOfDay(at int64) int64 { return at - at%day }
 
 // observation is what the leader sees of a destination at one moment.
@@ -80,12 +81,15 @@ func OpenOutage(h fsm.DeliveryHistory) (outage fsm.Outage, isOpen bool) {
 	return outage, false
 }
 
+// length returns the duration of an outage that has ended, in milliseconds.
 func length(o fsm.Outage) int64 { return o.To - o.From }
 
 // overlap returns how much of an outage lies within the day that begins at start.
 func overlap(o fsm.Outage, start int64) int64 { return max(0, min(o.To, start+day)-max(o.From, start)) }
 
-// Describe returns the history of a destination up to now.
+// Describe returns the history of a destination up to at, for today and the seven days before: the uptime, outages and
+// sent bytes of each day, and the overall uptime and longest outage. An open outage counts as if it ended now. A
+// history without a start (Since) means that no request was tried yet.
 func Describe(name string, h fsm.DeliveryHistory, at time.Time) api.DestinationHistory {
 	now := at.UnixMilli()
 	since, isEmpty := now, h.Since == 0

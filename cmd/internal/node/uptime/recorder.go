@@ -8,6 +8,9 @@
 //	outage         a period of at least outageAfter in which a destination fails. It is open until it has an end
 //	untried        describes a destination from which this leader has not had the outcome of any request yet
 //	feature level  the format version that all nodes have agreed on. Histories need level 3
+//	history        a destination's recent outages and daily totals in the replicated state (fsm.DeliveryHistory)
+//	observation    what the leader sees of a destination at one moment: new sent bytes, a failure, or its end
+//	record         the changes to a history that the leader has not committed yet
 package uptime
 
 import (
@@ -96,7 +99,8 @@ func (r *Recorder) RunOnLeader(ctx context.Context) error {
 	return nil
 }
 
-// takeSent returns by how much the counter of a destination has grown since the last look.
+// takeSent returns how many bytes were sent to a destination since the last call for it. counter has the present totals
+// of sent bytes, by destination.
 func (r *Recorder) takeSent(name string, counter map[string]uint64) uint64 {
 	before, now := r.counter[name], counter[name]
 	r.counter[name] = now
