@@ -19,12 +19,14 @@ const (
 	levelUnknown = "dim"
 )
 
+// worseOf returns the more alarming of two levels. An empty level counts as good.
 func worseOf(a, b string) string {
 	order := []string{levelGood, levelUnknown, api.Warning, api.Critical}
 	return order[max(0, slices.Index(order, a), slices.Index(order, b))]
 }
 
-// Level is the colour of the headline.
+// Level returns the colour of the headline: critical if the document is stale, and otherwise the severity of the worst
+// problem.
 func (d *pageData) Level() string {
 	if d.Stale {
 		return api.Critical

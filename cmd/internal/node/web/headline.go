@@ -16,7 +16,8 @@ var urgentKinds = []string{
 	"destination_blocked", "destination_down", "tenant_refused", "destination_behind", api.KindDiskShort, "node_down",
 }
 
-// worstFirst sorts problems by severity, and then by urgency. Otherwise they keep their order.
+// worstFirst sorts problems by severity, and then by urgency. Otherwise they keep their order. A warning is urgent if
+// it leads to data loss when it persists; urgentKinds ranks those.
 func worstFirst(list []api.Problem) []api.Problem {
 	rank := func(p *api.Problem) int {
 		if p.Severity == api.Critical {

@@ -27,6 +27,7 @@ var pageScript string
 //go:embed page.css
 var pageStyle string
 
+// style returns the embedded style sheet, marked as safe so that the templates include it unescaped.
 func style() template.CSS { return template.CSS(pageStyle) }
 
 var page = template.Must(template.New("page").Funcs(template.FuncMap{
@@ -51,7 +52,8 @@ func codeHTML(sentence string) template.HTML {
 	return template.HTML(out.String() + template.HTMLEscapeString(sentence[done:]))
 }
 
-// commandHTML keeps a browser from breaking a flag at one of its dashes.
+// commandHTML escapes a command line for HTML. It wraps each flag in a span that keeps a browser from breaking the line
+// at one of the flag's dashes.
 func commandHTML(command string) string {
 	words := strings.Split(template.HTMLEscapeString(command), " ")
 	for i, word := range words {
@@ -124,7 +126,7 @@ type topList struct {
 	Lines []api.TopLine
 }
 
-// Rule returns the rule that drops a line.
+// Rule returns the relabelling rule that drops the job or metric with this name, for the operator to copy.
 func (l topList) Rule(name string) string {
 	return api.DropRule(api.LabelValue{Label: l.Label, Value: name})
 }
@@ -154,7 +156,8 @@ type groupRow struct {
 	urgency         int    // orders the groups: the higher, the further up
 }
 
-// Changes lists the group's last switchovers, the newest first.
+// Changes lists the group's last switchovers, the newest first. The choice of the group's first source, whose From is
+// empty, is not listed.
 func (r groupRow) Changes() (list []problems.Event) {
 	for k := len(r.Switchovers) - 1; k >= 0 && len(list) < pageSwitchovers; k-- {
 		if r.Switchovers[k].From != "" {

@@ -36,6 +36,7 @@ type backlogPlot struct {
 	span    time.Duration
 }
 
+// x returns the horizontal position of a time in the plot, from 0 at its start to plotWidth at the present.
 func (p *backlogPlot) x(at time.Time) float64 { return plotX(at, p.now, p.span) }
 
 // HTML draws the backlog as an area, with its scales.
@@ -65,7 +66,8 @@ func (p *backlogPlot) HTML() template.HTML {
 
 func minuteText(at time.Time) string { return at.UTC().Format("15:04") }
 
-// writeValues covers the plot with strips. Each shows its largest backlog while the pointer is over it.
+// writeValues adds the tooltips of the plot. It covers the plot with vertical strips, each of which shows its largest
+// backlog while the pointer is over it. A strip without a point repeats the previous strip's value.
 func (p *backlogPlot) writeValues(out *strings.Builder) {
 	const strips, width = 60, plotWidth / 60
 	var largest [strips]*problems.Point

@@ -20,6 +20,11 @@
 //	backlog         the samples that a destination has not delivered yet
 //	gap             a period whose samples are missing for a whole group or destination
 //	feature level   the format version that all nodes have agreed on; fsm.Level5 is level 5
+//	part            a box or an arrow of the flow diagram
+//	exit            a destination's box in the flow diagram, with the arrow to it
+//	row             a group's entry in the table of groups, or a timeline of gaps
+//	subject         what a problem is about, such as a node's name or TENANT/GROUP/SOURCE
+//	runbook         the page of the manual that says what to do about each kind of problem
 package web
 
 import (
