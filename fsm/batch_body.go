@@ -32,7 +32,8 @@ var zstdDecoder = func() *zstd.Decoder {
 // IsZstd reports whether Body is compressed with zstd, as a whole or in columns. Otherwise it is a Snappy block.
 func (b *Batch) IsZstd() bool { return bytes.HasPrefix(b.Body, zstdMagic) || b.IsColumns() }
 
-// IsColumns reports whether Body is stored in columns, which only Decompress and Snappy can read.
+// IsColumns reports whether Body is in the format of package columns, which stores labels, times and values separately
+// to compress better. Read such a body with the methods Decompress or Snappy.
 func (b *Batch) IsColumns() bool { return columns.HasMagic(b.Body) }
 
 // DecodedLen returns the size that Body declares for its protobuf message, without decoding it.
@@ -88,13 +89,13 @@ func (b *Batch) Snappy() ([]byte, error) {
 	return bytes.Clone(scratch.packed), nil
 }
 
-// AppendAsZstd is like Append, but recompresses the body with zstd. The body is left unchanged if it cannot be decoded
-// or zstd would not make it smaller. Such an entry may be proposed only from Level2 on. Below that feature level, the
-// cluster may have nodes that cannot read it.
+// AppendAsZstd appends the batch's log entry to dst, with the body recompressed as zstd. The body is left unchanged if
+// it cannot be decoded or zstd would not make it smaller. Such an entry may be proposed only from Level2 on. Below that
+// feature level, the cluster may have nodes that cannot read it.
 func (b *Batch) AppendAsZstd(dst []byte) []byte { return b.appendPacked(dst, wire.CompressZstd) }
 
-// AppendForBacklog is like Append, but stores the body in the most compact format that featureLevel allows. The body is
-// left unchanged if it cannot be decoded or would not get smaller.
+// AppendForBacklog appends the batch's log entry to dst, with the body in the most compact format that all nodes can
+// read at featureLevel. The body is left unchanged if it cannot be decoded or would not get smaller.
 func (b *Batch) AppendForBacklog(dst []byte, featureLevel uint64) []byte {
 	switch {
 	case featureLevel >= Level6 && b.suitsColumns():

@@ -45,7 +45,9 @@ func (o *ClockOp) applyTo(s *state, _ uint64) error {
 
 // setClockBack caps all times of a group at to. Otherwise the times from a clock that was ahead would make correct
 // samples look old until real time has caught up. It also abandons a switchover in progress whose boundary, the newest
-// sample of the former source, is far beyond to.
+// sample of the former source, is far beyond to. NewestAccepted and NewestFilled are the group's newest stored sample
+// times, from the current source and from standbys. Since is when the current source took over, and touched is the
+// group's last activity.
 func (m *groups) setClockBack(g *Group, to int64) {
 	for _, at := range []*int64{&g.NewestAccepted, &g.NewestFilled, &g.Since, &g.touched} {
 		*at = min(*at, to)

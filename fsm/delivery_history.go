@@ -91,6 +91,7 @@ func (o *HistoryOp) encodeOrDecode(c *codec) {
 	o.DeliveryHistory.encodeOrDecode(c)
 }
 
+// applyTo merges daily totals and outages into the destination's delivery history, which is only for display.
 func (o *HistoryOp) applyTo(s *state, _ uint64) error {
 	switch {
 	case s.featureLevel < Level3:

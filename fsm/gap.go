@@ -41,6 +41,7 @@ type Period struct {
 
 func (p *Period) encodeOrDecode(c *codec) { c.ints(&p.From, &p.To) }
 
+// touches reports whether two periods overlap or share an end.
 func (p Period) touches(o Period) bool { return p.From <= o.To && o.From <= p.To }
 
 // GapRecord is a period that a whole group or a destination lacks. With a Destination, Group says whose samples it
@@ -82,9 +83,9 @@ func (g *GapRecord) encodeOrDecode(c *codec) {
 // yet.
 func (g *GapRecord) IsClosed() bool { return g.ID != 0 && len(g.Missing) == 0 }
 
-// Reach returns the times, both included, at which samples of a group's gap may be missing. The gap has the edges of the
-// whole group, and each target has its own, up to an interval further out. Some targets are scraped less often than is
-// usual in their group, and resume up to a minute later.
+// Reach returns the period, with both ends included, in which a group's gap may be missing samples. From and To are the
+// last scrape of any target before the gap and the first one after it. A single target was scraped up to an interval
+// before From, and resumes up to an interval after To, or up to a minute if it is scraped less often than the others.
 func (g *GapRecord) Reach() Period {
 	const slowInterval = 60_000
 	return Period{g.From - g.Interval, g.To + max(g.Interval, slowInterval)}
@@ -95,11 +96,12 @@ func (g *GapRecord) Reach() Period {
 func (g *GapRecord) Reaches(samples Period) bool { return g.Reach().touches(samples) }
 
 // TakesLate reports whether a source's samples may enter the gap as late batches, which are stored after newer samples
-// of their group. Only a final gap of a whole group takes them, only from one source, and only until it is sealed
-// because other samples were stored in it. Otherwise the scrapes of two servers would be interleaved.
+// of their group. Only a final gap (one with an ID) of a whole group takes them, only from one source, and only until
+// it is sealed because other samples were stored in it. Otherwise the scrapes of two servers would be interleaved.
 //
-// LateBatch.Closes must lie in within to name this gap; the samples themselves lie in Reach. A gap that late batches
-// have closed still takes them, because shards arrive unevenly.
+// A late batch names its gap by the period LateBatch.Closes, which must lie in within; the samples themselves lie in
+// Reach. A gap that late batches have closed still takes them, because the source's remote_write shards send the same
+// period at different times.
 func (g *GapRecord) TakesLate(source string) (within Period, takes bool) {
 	isOfGroup := g.ID != 0 && g.Group != nil && g.Destination == ""
 	if !isOfGroup || g.Sealed || g.Source != "" && g.Source != source {
@@ -115,6 +117,7 @@ type gapSubject struct {
 	destination string
 }
 
+// subject returns the group and the destination whose samples the gap is missing, as a comparable key.
 func (g *GapRecord) subject() gapSubject {
 	if g.Group == nil {
 		return gapSubject{destination: g.Destination}
@@ -123,7 +126,7 @@ func (g *GapRecord) subject() gapSubject {
 }
 
 // narrow removes a period that is now stored from g.Missing, and returns the removed parts. A remainder that is too
-// short to count as a gap is removed too. by is one of the ClosedBy constants.
+// short to count as a gap is removed too. by says what has stored the period, and is one of the ClosedBy constants.
 func (g *GapRecord) narrow(stored Period, by string) (taken []Period) {
 	var left []Period
 	for _, part := range g.Missing {

@@ -30,6 +30,7 @@ func (l *gapList) encodeOrDecode(c *codec) {
 	c.require(len(l.list) <= gapsMax, "too many gaps")
 }
 
+// listedIDs returns the set of the IDs of all gaps in the list, open or closed.
 func (l *gapList) listedIDs() map[uint64]bool {
 	isListed := make(map[uint64]bool, len(l.list))
 	for i := range l.list {
@@ -38,12 +39,13 @@ func (l *gapList) listedIDs() map[uint64]bool {
 	return isListed
 }
 
-// addGap adds a gap to the list of final gaps. A gap that already has an ID comes from a rebuilt log, and is added
-// without being compared.
+// addGap adds a gap, a period of missing samples, to the list of final gaps and gives it an ID. A gap that already has
+// an ID comes from a rebuilt log, and is added without being compared.
 //
 // A new gap is first compared with the listed gaps of the same group, destination and cause. A group's gap that is
-// already listed is ignored, because a command may be applied twice. A destination's gap extends a nearby one that is
-// not acknowledged, so that continuous drops make one gap.
+// already listed is ignored, because a command may be applied twice. A destination's gap extends one that is within a
+// few scrape intervals and not acknowledged, so that continuous drops make one gap. If a refill has already sent
+// samples to the gap's period, the gap is sealed, so that no standby adds its own samples there.
 func (s *state) addGap(g GapRecord, now int64) {
 	isRestored := g.ID != 0
 	if !isRestored {
@@ -164,7 +166,8 @@ func (f *FSM) Gaps() (gaps []GapRecord, since int64) {
 	return slices.Concat(f.state.gaps.list, provisional), f.state.gaps.since
 }
 
-// GapsOf returns the final gaps of a group, without those of destinations. It does not allocate if there is none.
+// GapsOf returns the gaps (periods of missing samples) of a whole group, open or closed. It omits provisional gaps,
+// which may still change, and the gaps of single destinations. It does not allocate if there is none.
 func (f *FSM) GapsOf(id GroupID) (gaps []GapRecord) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

@@ -38,6 +38,8 @@ func (o *GapOp) encodeOrDecode(c *codec) {
 	c.ints(&o.Time)
 }
 
+// applyTo changes the list of gaps, the periods of missing samples. Depending on o.Op, each of o.Gaps is a gap to add,
+// a period that is now stored, or a filter for the gaps that an operator acknowledges.
 func (o *GapOp) applyTo(s *state, _ uint64) error {
 	if s.featureLevel < Level5 {
 		return needsLevel("the list of gaps", Level5)
@@ -161,8 +163,9 @@ func (w *GapWatch) encodeOrDecode(c *codec) {
 	}
 }
 
-// applyTo replaces the group's provisional gaps, and moves w.Final to the list of gaps. If an operator has acknowledged
-// a provisional gap, the gap of the command that begins at the same time stays acknowledged.
+// applyTo stores what the leader knows about a group's missing periods, so that the next leader can continue. It
+// replaces the group's provisional gaps, which may still shrink or vanish, and moves w.Final to the list of gaps. If an
+// operator has acknowledged a provisional gap, the gap of the command that begins at the same time stays acknowledged.
 func (w *GapWatch) applyTo(s *state, _ uint64) error {
 	group := s.groups.byID[w.Group]
 	switch {

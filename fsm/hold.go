@@ -34,8 +34,9 @@ func (h *Hold) encodeOrDecode(c *codec) {
 	c.require(h.From < h.To, "a hold has no entries")
 }
 
-// cutUpTo removes the log entries up to and including index from h, and returns them as a separate hold. The state does
-// not know in which entries the refused samples are, so Samples is split in proportion to the number of entries.
+// cutUpTo splits a hold, a range of log entries that is kept because a destination has refused samples in it. It
+// removes the entries up to and including index from h, and returns them as a separate hold. The state does not know in
+// which entries the refused samples are, so Samples is split in proportion to the number of entries.
 func (h *Hold) cutUpTo(index uint64) Hold {
 	part := *h
 	if index < h.To {
@@ -46,6 +47,7 @@ func (h *Hold) cutUpTo(index uint64) Hold {
 	return part
 }
 
+// isEmpty reports whether the hold keeps no log entry: its range (From, To] is empty.
 func (h Hold) isEmpty() bool { return h.From == h.To }
 
 // Held returns a summary of the holds, the ranges of the log that are kept because the destination has refused samples
@@ -69,6 +71,8 @@ func (d *Destination) Held() (all Hold) {
 // too old. The hold keeps the entries in the log, so that an operator can replay them. Holds that begin between the
 // same two retention marks (checkpoints of the log's time and size) are merged, which bounds their number. Before
 // retention has started, the samples are only counted as Unheld.
+//
+// A hold lasts for HoldFor, or until the normal retention of its entries ends if that is later.
 func (s *state) holdRefused(d *Destination, c *CursorMove) {
 	samples, r := c.heldSamples(), &s.retained
 	if samples == 0 || s.featureLevel < Level2 {
@@ -106,7 +110,8 @@ func foldAgeLimit(dropped map[string]uint64) map[string]uint64 {
 	return dropped
 }
 
-// FoldAgeLimit replaces DroppedAgeLimit with DroppedTooOld, for feature levels below Level2, which do not support it.
+// FoldAgeLimit counts the samples that the operator's age limit has dropped as DroppedTooOld instead of
+// DroppedAgeLimit. Feature levels below Level2 do not support the latter reason.
 func (c *CursorMove) FoldAgeLimit() { c.Dropped = foldAgeLimit(c.Dropped) }
 
 // expireHolds stops keeping refused samples in the log once their hold has expired, and counts them as Unheld. Holds
@@ -129,6 +134,7 @@ func (d *Destination) loseHoldsUpTo(index uint64) {
 	d.removeHolds(Hold.isEmpty)
 }
 
+// removeHolds deletes the holds for which ends returns true. A hold keeps refused samples in the log for a replay.
 func (d *Destination) removeHolds(ends func(Hold) bool) {
 	if d.Holds = slices.DeleteFunc(d.Holds, ends); len(d.Holds) == 0 {
 		d.Holds = nil

@@ -79,7 +79,8 @@ func (d *Destination) LaneOf(id GroupID) (key string, apart bool) {
 	return key, apart
 }
 
-// cursorOfGroup returns the position of the cursor that delivers a group's samples.
+// cursorOfGroup returns the log index up to which a group's samples are delivered. That is the position of the group's
+// or its tenant's own cursor, if there is one, and otherwise that of the destination's main cursor.
 func (d *Destination) cursorOfGroup(id GroupID) uint64 {
 	key, _ := d.LaneOf(id)
 	return d.CursorOf(key)

@@ -55,6 +55,8 @@ func (l *LateBatch) applyTo(s *state, index uint64) error {
 	return nil
 }
 
+// check returns an error unless the cluster can store this batch of old samples: the feature level allows it, and its
+// group and its destination exist. An empty Destination means all destinations, of which there must be at least one.
 func (l *LateBatch) check(s *state) error {
 	if s.featureLevel < Level5 {
 		return needsLevel("a late batch", Level5)
@@ -68,8 +70,9 @@ func (l *LateBatch) check(s *state) error {
 	return nil
 }
 
-// enterGap records the batch in the gap that l.Closes names. It fails if a refill has the lease on the group, or if no
-// gap takes the batch, because two writers would interleave their scrapes.
+// enterGap records a standby's batch of old samples in the gap (missing period) that l.Closes names. It fails if a
+// refill, which copies samples from the Prometheus servers, has the lease on the group, or if no gap takes the batch
+// from this source. Two writers would interleave their scrapes.
 //
 // For a batch without Closes it never fails. If such a batch has no source either, it comes from a refill, and from
 // feature level 7 on its period is recorded as refilled.

@@ -75,10 +75,10 @@ func (o *LeaseOp) applyTo(s *state, _ uint64) error {
 	return nil
 }
 
-// recordRefill remembers that a refill has sent samples of a group for the period p, joined with the periods that it
-// touches. It also seals the gaps there, so that they take no more late batches. That matters if the refill leaves its
-// gap open, as when it is interrupted: a standby that catches up afterwards would put its own scrapes between the
-// refilled ones.
+// recordRefill remembers that the refill command has copied a group's samples of the period p from the Prometheus
+// servers. It joins p with the remembered periods that it touches. It also seals the gaps there, so that a standby can
+// no longer add old samples to them. That matters if the refill leaves its gap open, as when it is interrupted: a
+// standby that catches up afterwards would put its own scrapes between the refilled ones.
 func (s *state) recordRefill(id GroupID, destination string, p Period) {
 	r := &s.refills
 	if s.featureLevel < Level9 {
@@ -122,7 +122,8 @@ func (f *FSM) Leases() map[GroupID]string {
 	return maps.Clone(f.state.refills.holders)
 }
 
-// Refilled returns the periods of a group to which refills have lately sent samples. They do not overlap.
+// Refilled returns the periods for which the refill command has lately copied a group's samples from the Prometheus
+// servers to any destination. They are sorted and do not overlap.
 func (f *FSM) Refilled(id GroupID) []Period { return f.RefilledAt(id, "") }
 
 // RefilledAt returns the periods of a group for which refills have lately sent samples to one destination, or to any if

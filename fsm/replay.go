@@ -78,9 +78,10 @@ func (r *Replay) encodeOrDecode(c *codec) {
 	c.countsByName(&r.Dropped)
 }
 
-// Carries reports whether the replay sends the group's batch at index. It does not if the group or its tenant had a
-// cursor of its own that had not delivered the batch when the replay started (see Except), because that cursor sends
-// it. Carries assumes that the batch was accepted and is within the replay's range.
+// Carries reports whether the replay, a second delivery of a range of the log, sends the group's batch at index. It
+// does not if the group or its tenant had a cursor of its own that had not delivered the batch when the replay started,
+// because that cursor sends it. Except has the positions of such cursors. Carries assumes that the batch was accepted
+// and is within the replay's range.
 func (r *Replay) Carries(id GroupID, index uint64) bool {
 	if len(r.Except) == 0 {
 		return true
@@ -93,7 +94,8 @@ func (r *Replay) Carries(id GroupID, index uint64) bool {
 	return !apart || index <= cursor
 }
 
-// ReplayCursor returns the cursor of the running replay, and the rest of its backlog.
+// ReplayCursor returns the cursor of the running replay, which sends delivered entries again, and the rest of its
+// backlog. Despite its name, d.Tenants holds that cursor too.
 func (d *Destination) ReplayCursor() (at TenantCursor, running bool) {
 	at, running = d.Tenants[ReplayLane]
 	return at, running
@@ -180,9 +182,11 @@ func (d *Destination) startReplay(o *ReplayOp, index uint64) {
 	d.removeHolds(Hold.isEmpty)
 }
 
-// noteReplayMove updates the replay's counters after its cursor has moved. The entries that the cursor has passed need
-// no longer be kept for it, so their holds are removed. Dead letters that the replay has stored for these entries are
-// now counted, so they lose AheadOfReplay and survive if the replay is cancelled.
+// noteReplayMove updates a replay, which sends delivered entries again, after its cursor has moved. It adds the
+// outcomes to the replay's counters. The entries that the cursor has passed need no longer be kept for it, so their
+// holds are removed. A dead letter (refused samples) that the replay has stored ahead of its cursor is marked
+// AheadOfReplay, and is deleted if the replay is cancelled. Once the cursor has passed and counted it, the mark is
+// cleared.
 func (s *state) noteReplayMove(d *Destination, c *CursorMove, dropped map[string]uint64) {
 	d.Replay.Delivered += c.Delivered
 	d.Replay.DeadLetter += c.DeadLetter
@@ -243,7 +247,8 @@ func (s *state) endReplaysWithoutRoom() {
 	}
 }
 
-// awaitsInReplay reports whether the running replay has yet to send the batch of a dead letter.
+// awaitsInReplay reports whether the running replay, a second delivery of a range of the log, has yet to send the batch
+// from which the refused samples in l came.
 func (d *Destination) awaitsInReplay(l *DeadLetter) bool {
 	at, running := d.ReplayCursor()
 	return running && at.Cursor < l.Index && l.Index <= d.Replay.To && d.Replay.Carries(l.Group, l.Index)

@@ -14,6 +14,8 @@ func (r *ReplicasSeen) encodeOrDecode(c *codec) {
 	c.ints(&r.Time)
 }
 
+// applyTo records that the leader has found two sources of the group to be replicas of each other. The record stays
+// when one of them stops sending.
 func (r *ReplicasSeen) applyTo(s *state, _ uint64) error {
 	if s.featureLevel < Level9 {
 		return needsLevel("the record of replicas", Level9)

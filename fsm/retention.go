@@ -68,8 +68,9 @@ func (r *retained) encodeOrDecode(c *codec) {
 	}
 }
 
-// startRetention begins retaining entries for replays, from the first undelivered one on. Older entries cannot be
-// included: some node may have deleted them, and NotAccepted may no longer know which of their batches were refused.
+// startRetention begins keeping entries after their delivery, so that a replay can send them again. It starts at the
+// first undelivered entry, with one mark: a checkpoint of index, time and size. Older entries cannot be included: some
+// node may have deleted them, and NotAccepted may no longer know which of their batches were refused.
 func (s *state) startRetention(index uint64) {
 	from := index
 	if len(s.destinations) > 0 {
@@ -134,17 +135,20 @@ func (r *retained) startOfLast(bytes uint64) uint64 {
 	return math.MaxUint64
 }
 
-// markBefore returns the last mark that is not later than a time, or else the first mark.
+// markBefore returns the last mark that is not later than at, or else the first mark. A mark is a checkpoint of the
+// retained log: an entry's index, its time, and the bytes before it.
 func (r *retained) markBefore(at int64) mark {
 	return r.marks[max(0, sort.Search(len(r.marks), func(i int) bool { return r.marks[i].time > at })-1)]
 }
 
-// markOf returns the last mark at or below an index, or else the first mark.
+// markOf returns the last mark at or below index, or else the first mark. A mark is a checkpoint of the retained log:
+// an entry's index, its time, and the bytes before it.
 func (r *retained) markOf(index uint64) mark {
 	return r.marks[max(0, sort.Search(len(r.marks), func(i int) bool { return r.marks[i].index > index })-1)]
 }
 
-// lowestIndex returns the first retained index, or math.MaxUint64 if nothing is retained yet.
+// lowestIndex returns the first log index that is kept for sending entries again, or math.MaxUint64 if that retention
+// has not started.
 func (r *retained) lowestIndex() uint64 { return cmp.Or(r.from, math.MaxUint64) }
 
 // Retained describes the part of the log that is kept for replays.
@@ -157,7 +161,9 @@ type Retained struct {
 	Since int64
 }
 
-// Retained returns what the log keeps for replays.
+// Retained describes the delivered entries that the log keeps so that a replay can send them again. From is the first
+// of them, Since is roughly when it was accepted, and Bytes is their approximate size up to the first entry that a
+// backlog still needs. The result is the zero value before retention has started.
 func (f *FSM) Retained() Retained {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

@@ -23,7 +23,8 @@ func (s *StandbySamples) encodeOrDecode(c *codec) {
 	c.countsByReason(&s.Unexamined)
 }
 
-// Sent returns the total over all outcomes.
+// Sent returns how many samples a group's standbys have sent, by adding up all outcomes: stored, already in the log
+// (Covered), unsafe to store (Withheld), not compared (Unexamined), and still buffered (Pending).
 func (s *StandbySamples) Sent() uint64 {
 	withheld, _ := sumCounts(s.Withheld)
 	sent, _ := sumCounts(s.Unexamined, withheld, s.Stored, s.Covered, s.Pending)
@@ -76,8 +77,8 @@ func (b *StandbyCounts) encodeOrDecode(c *codec) {
 	})
 }
 
-// applyTo adds the counts to their groups. It ignores a command whose Origin and Seq it has seen before, and skips
-// groups that the state has forgotten.
+// applyTo adds to each group's counters of the samples that its standbys have sent. A command may be proposed twice, so
+// it is ignored if its Origin and Seq were seen before. Groups that the state has forgotten are skipped.
 func (b *StandbyCounts) applyTo(s *state, _ uint64) error {
 	if s.featureLevel < Level5 {
 		return needsLevel("counting the samples of standbys", Level5)

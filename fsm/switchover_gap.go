@@ -10,9 +10,12 @@ type Gap struct {
 }
 
 // DecideAtGap is the switchover rule for the moment when the current source resumes after a gap, as after a restart
-// that lost its unsent samples. It returns a switchover to a standby that has samples inside the gap, so that the gap
-// does not reach the storage. If there is no such standby, mayCome reports whether one may still send them. The other
-// arguments are as for Decide.
+// that lost its unsent samples. If due is true, change is a switchover to a standby that has samples inside the gap, so
+// that the gap does not reach the storage. Such a standby has samples newer than the group's newest accepted one, was
+// sending before the gap ended (ResumedAt), and does not send far less than the current source. If there is none,
+// mayCome reports whether a standby may still send these samples.
+//
+// arrivals has what this leader, which has led since leaderSince, has observed of each source.
 func DecideAtGap(
 	g Group, gap Gap, arrivals map[string]Arrival, now, leaderSince time.Time, p Policy,
 ) (change Switchover, due, mayCome bool) {

@@ -4,6 +4,8 @@ import "cmp"
 
 // This file has the part of the switchover rule that chooses among the paths of one server.
 
+// isOfCurrentServer reports whether the source name belongs to the same Prometheus server as the group's current
+// source. A server has one source for each of its remote_write entries.
 func (r *rule) isOfCurrentServer(name string) bool { return ServerOf(name) == ServerOf(r.g.Current) }
 
 // otherPath returns the path (another remote_write entry) of the current server that should take over because the path

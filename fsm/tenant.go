@@ -27,8 +27,9 @@ func (o *TenantOp) encodeOrDecode(c *codec) {
 	c.ints(&o.Time)
 }
 
-// applyTo adds a header to those in which destinations receive the tenant. If too many tenants are known, it first
-// forgets those that have no group any more.
+// applyTo records an HTTP header in which a sender has named its tenant. Destinations receive the tenant in every
+// recorded header, up to the last tenantHeadersMax. If too many tenants are known, it first forgets those that have no
+// group any more.
 func (o *TenantOp) applyTo(s *state, _ uint64) error {
 	if s.featureLevel < Level4 {
 		return needsLevel("the header of a tenant", Level4)

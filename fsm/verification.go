@@ -107,7 +107,8 @@ func (r *VerifyRun) applyTo(s *state, _ uint64) error {
 
 // add records a run. Findings of any run shorten the verified period. Only a run that has finished, and that no flag
 // has narrowed to some series or servers, advances the schedule, opens or resolves findings, and extends the verified
-// period.
+// period. CheckedTo is where the next scheduled run begins, and moves only if r leaves no unchecked time before it.
+// CheckedAt is when it last moved, or else the time of the first run.
 func (v *Verification) add(r *VerifyRun) {
 	v.Last = *r
 	v.CheckedAt = cmp.Or(v.CheckedAt, r.Time)
@@ -156,8 +157,9 @@ func (v *Verification) prove(r *VerifyRun) {
 	}
 }
 
-// updateFindings records the findings of r. Earlier findings stay open until their period is checked again or
-// findingsKeptFor has passed. Otherwise, with hourly runs, the next run would resolve the alert before anybody saw it.
+// updateFindings records the findings of r: the period in which it saw the storage differ from the Prometheus servers.
+// v.Findings encloses all open findings. Earlier ones stay open until their period is checked again or findingsKeptFor
+// has passed. Otherwise, with hourly runs, the next run would resolve the alert before anybody saw it.
 func (v *Verification) updateFindings(r *VerifyRun) {
 	isCheckedAgain := r.reachesBackTo(v.Findings.From) && r.Period.To >= v.Findings.To
 	if isCheckedAgain || r.Time-v.FoundAt >= findingsKeptFor.Milliseconds() {

@@ -29,7 +29,8 @@ type SeriesRange struct {
 	To   uint64 `json:"to"`
 }
 
-// Has reports whether the series with this number has been delivered.
+// Has reports whether the series with this number has been delivered. A window is a range of the log that is sent
+// series by series, and numbers them in order of first appearance.
 func (w *Window) Has(series uint64) bool {
 	i := sort.Search(len(w.Done), func(i int) bool { return w.Done[i].To > series })
 	return i < len(w.Done) && w.Done[i].From <= series
@@ -92,6 +93,8 @@ func (p *WindowProgress) applyTo(s *state, index uint64) error {
 	return nil
 }
 
+// forgetPassedWindows drops the records of partly delivered ranges of the log (windows) whose cursor has moved into or
+// past the range, or no longer exists.
 func (s *state) forgetPassedWindows() {
 	s.windows = slices.DeleteFunc(s.windows, func(p WindowProgress) bool { return !p.isAhead(s) })
 }

@@ -31,13 +31,15 @@ type Regrouper struct {
 // headBlockBytes is how many bytes of heads are compressed together.
 const headBlockBytes = 1 << 16
 
-// Series returns the number of series that Parts writes.
+// Series returns the number of series that Parts writes. A series counts again each time its kind of samples or its
+// metadata has changed.
 func (g *Regrouper) Series() int { return g.slots.len }
 
 // Samples returns the number of collected samples.
 func (g *Regrouper) Samples() uint64 { return g.samples }
 
-// Memory returns about how many bytes the collected series take.
+// Memory returns about how many bytes the Regrouper holds: the table of series with their compressed labels (g.memory),
+// their samples and exemplars (g.items), the labels not compressed yet, and the metadata of 1.0 (g.others).
 func (g *Regrouper) Memory() int {
 	return g.memory + g.items.blocks.len*itemBlockBytes + len(g.openHeads) + len(g.others)
 }
@@ -47,8 +49,9 @@ func (g *Regrouper) Memory() int {
 // were already delivered.
 func (g *Regrouper) Sum() uint64 { return g.sum }
 
-// Add adds all series of a scanned or indexed body whose labels are in order. It skips series without samples or
-// exemplars, and keeps each distinct metadata entry of 1.0 once.
+// Add collects the series of a body, so that Parts can write each series once with the samples of all added bodies. r
+// must be scanned or indexed, and have its labels in order. Add skips series without samples or exemplars, and keeps
+// each distinct metadata entry of 1.0 once, in g.others.
 func (g *Regrouper) Add(r *Request) {
 	if g.seenOthers == nil {
 		g.protocol, g.seenOthers = r.Protocol, map[uint64]bool{}
@@ -69,7 +72,7 @@ func (g *Regrouper) Add(r *Request) {
 // addSeries appends the samples and exemplars of series i to its slot, which becomes one series of the output. It
 // starts a new slot if the labels are new or the shape has changed: the kinds of samples (floats, histograms), and the
 // metadata or unknown fields. Exemplars of 2.0 are stored with their label texts, because symbol references are valid
-// only within their own body.
+// only within their own body. It also updates g.sum, the checksum by which a later leader recognizes the same result.
 func (g *Regrouper) addSeries(r *Request, i int) {
 	s := &r.Series[i]
 	labelBytes, rest := g.readHead(r, i)
@@ -173,8 +176,9 @@ type Regrouped struct {
 	Hashes   []uint64 // Request.WrittenHash of each series
 }
 
-// Parts writes the collected series as bodies within limits. skip gets the number of each series, and returns true for
-// those that need not be sent. A run of skipped series becomes a part without a body, whose samples count as floats.
+// Parts writes each collected series once, with all its samples, into bodies within limits. skip gets the number of
+// each series, and returns true for those that need not be sent. A run of skipped series becomes a part without a body,
+// whose samples count as floats. The first body is sized for an assumed compression ratio of 4.
 func (g *Regrouper) Parts(limits PartLimits, skip func(series int) bool) iter.Seq[Regrouped] {
 	return func(yield func(Regrouped) bool) {
 		out := regroupedWriter{g: g, limits: limits, ratio: 4}

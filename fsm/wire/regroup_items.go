@@ -70,6 +70,8 @@ func (s *itemStore) add(to *itemList, field []byte) {
 	to.previous.moveTo(time, valueBits)
 }
 
+// moveTo makes p the latest sample of its series, from which the next one is stored as a difference. step is the time
+// since the sample before it.
 func (p *plainSample) moveTo(time int32, valueBits uint64) {
 	p.step = time - p.time
 	p.time = time
@@ -113,6 +115,8 @@ func (r *itemReader) open(s *itemStore, list *itemList) {
 	*r = itemReader{all: all, rest: all[:list.size], origin: s.origin}
 }
 
+// isPlain reports whether the next item of the series is a float sample that is stored as a difference from the
+// previous one. Any other sample, histogram or exemplar is stored as a whole protobuf field, after markVerbatim.
 func (r *itemReader) isPlain() bool { return r.rest[0] != markVerbatim }
 
 // takeField consumes the next item, which must be a whole protobuf field (isPlain is false), and returns an iterator

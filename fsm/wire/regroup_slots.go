@@ -24,9 +24,11 @@ type paged[T slot | itemBlock] struct {
 
 const pageLength = 1 << 10
 
+// at returns element n of the list, which is stored in pages of pageLength elements.
 func (p *paged[T]) at(n int) *T { return &p.pages[uint(n)/pageLength][uint(n)%pageLength] }
 
-// add returns the number of the new element. Pointers to the others are no longer valid.
+// add appends an element to the list, and returns its number. The list grows by pages, so that it is never copied as a
+// whole. Pointers to other elements are no longer valid, because the first page may move.
 func (p *paged[T]) add(element T) int {
 	page := p.len / pageLength
 	if page == len(p.pages) {
@@ -63,8 +65,8 @@ func (t *slotTable) find(key xxh3.Uint128) *slot {
 	return t.at(n)
 }
 
-// placeOf returns the element of the hash index that has the number of key's slot, or else the free element (0) where
-// that number belongs.
+// placeOf returns the element of the hash index for the series whose labels hash to key. It has the number of the
+// series' record (slot), counted from 1. If the series is new, it is the free element (0) where that number belongs.
 func (t *slotTable) placeOf(key xxh3.Uint128) *uint32 {
 	mask := uint64(len(t.index) - 1)
 	i := key.Hi & mask
@@ -74,8 +76,9 @@ func (t *slotTable) placeOf(key xxh3.Uint128) *uint32 {
 	return &t.index[i]
 }
 
-// insert adds a slot and returns it. An earlier slot of the same series keeps its samples, but find no longer returns
-// it. The hash index doubles when it is two thirds full.
+// insert adds a slot, the record that collects the samples of one output series, and returns it. An earlier slot with
+// the same labels (key) keeps its samples, but find no longer returns it. The hash index doubles when it is two thirds
+// full.
 func (t *slotTable) insert(s slot) *slot {
 	if 3*t.len >= 2*len(t.index) {
 		t.index = make([]uint32, max(2*len(t.index), 8))

@@ -26,7 +26,9 @@ func (w *regroupedWriter) isFull(next *slot, headBytes int) bool {
 		float64(decoded) > w.ratio*float64(w.limits.Stored)
 }
 
-// finish returns the part, which ends before series number to, and begins the next one.
+// finish returns the part that is being written, which ends before series number to, and begins the next one. It
+// compresses the part's body, and remembers the compression ratio to estimate the size of the next body. A part for
+// series that need not be sent (w.skips) has no body.
 func (w *regroupedWriter) finish(to int) Regrouped {
 	part := w.part
 	part.To, w.part = to, Regrouped{From: to}
@@ -104,6 +106,8 @@ func (w *regroupedWriter) writeWithRefs(all fields) {
 	}
 }
 
+// writeMetadataWithRefs writes the metadata of a 2.0 series. f has its help and unit as full strings, which become
+// references to the new body's symbols.
 func (w *regroupedWriter) writeMetadataWithRefs(f fields) {
 	from := len(w.series)
 	for f.next() {

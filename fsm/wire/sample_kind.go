@@ -36,7 +36,8 @@ type Reading struct {
 	Value float64
 }
 
-// AppendSamples appends the samples and histograms of series i that Parts would write to dst, in the order of the body.
+// AppendSamples appends the time and kind of each sample and histogram of series i to dst, in the order of the body. It
+// omits those that DropUpTo or KeepOnly has dropped.
 func (r *Request) AppendSamples(dst []Sample, i int) []Sample {
 	var few [4]Reading
 	for _, reading := range r.AppendReadings(few[:0], i) {
@@ -74,7 +75,8 @@ func (r *Request) AppendReadings(dst []Reading, i int) []Reading {
 	return dst
 }
 
-// histogramCountOf returns the count of a histogram that was checked before.
+// histogramCountOf returns the number of observations of the native histogram in f, which must have been validated.
+// Field 1 has it for an integer histogram, and field 2 for a float histogram.
 func histogramCountOf(f *fields) (count float64) {
 	for in := f.nested(); in.next(); {
 		switch in.num {

@@ -85,8 +85,9 @@ func readUsualSample(b []byte, pos int) (valueBits uint64, ms int64, end int) {
 	return valueBits, int64(t), end
 }
 
-// countUsualSample counts the sample at pos as the first of its series, if it has the usual encoding. It returns the
-// position of the next field to read.
+// countUsualSample records the sample at pos as the first of its series: its count, time and value, and whether it is a
+// stale marker. It returns the position after the sample. If the sample is not in the usual encoding, which all known
+// senders write, it records nothing and returns pos.
 func countUsualSample(b []byte, pos int, series *Series) int {
 	valueBits, ms, end := readUsualSample(b, pos)
 	if end == 0 {
@@ -186,7 +187,8 @@ var prefixMasks = func() (masks [9]uint64) {
 	return masks
 }()
 
-// contentAt returns where the content of the field at pos begins, which has the usual encoding.
+// contentAt returns where the content of the protobuf field at pos begins. The field must have a tag of one byte, and a
+// length of one or two bytes; the top bit of the first says which.
 func contentAt(b []byte, pos int) int { return pos + 2 + int(b[pos+1]>>7) }
 
 // nameAt returns the name of the label at pos, which has the usual encoding.

@@ -61,7 +61,8 @@ func Decode(dst, body []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// decompress prepares the decoder for the records of a body.
+// decompress unpacks the zstd frame of a body, splits it into the columns by the sizes in h, and resets the decoder to
+// the first record.
 func (d *decoder) decompress(h header) error {
 	const slack = 16 // with room behind its output, zstd copies faster
 	all, err := zstdDecoder.DecodeAll(h.frame, slices.Grow(d.all[:0], h.allColumns+slack))
@@ -78,7 +79,8 @@ func (d *decoder) decompress(h header) error {
 	return nil
 }
 
-// appendRecord appends the next record to dst. It sets isDamaged if the record is invalid or larger than room.
+// appendRecord rebuilds the next record from the columns, and appends it to dst. A series is its labels followed by its
+// tail: one sample, or verbatim bytes. It sets isDamaged if the record is invalid or larger than room.
 func (d *decoder) appendRecord(dst []byte, kind byte, room int) []byte {
 	if kind == kindVerbatim {
 		field := d.readVerbatim()
@@ -182,12 +184,14 @@ func (d *decoder) readSample(kind byte) sample {
 	return s
 }
 
+// readSigned consumes the next signed varint of a column.
 func (d *decoder) readSigned(column int) int64 {
 	v, n := binary.Varint(d.columns[column])
 	d.advance(column, n)
 	return v
 }
 
+// readVerbatim consumes the next length-prefixed run of bytes from the column verbatim.
 func (d *decoder) readVerbatim() []byte {
 	b, n := protowire.ConsumeBytes(d.columns[verbatim])
 	d.advance(verbatim, n)

@@ -171,6 +171,7 @@ func asInteger(valueBits uint64) (integer int64, ok bool) {
 	return integer, math.Abs(value) < 1<<53 && math.Float64bits(float64(integer)) == valueBits
 }
 
+// addVerbatim adds a record of this kind, and stores b unchanged, with its length, in the column verbatim.
 func (e *encoder) addVerbatim(kind byte, b []byte) {
 	e.columns[kinds] = append(e.columns[kinds], kind)
 	e.columns[verbatim] = protowire.AppendBytes(e.columns[verbatim], b)

@@ -6,6 +6,8 @@
 //   - message: the uncompressed protobuf of a write request.
 //   - body: a message in this format.
 //   - record: one top-level field of the message, usually a series.
+//   - column: one kind of data of all records, such as the label texts or the sample times.
+//   - kind: a byte for each record that says which columns have its data.
 //   - tail: the part of a series after its labels.
 //   - verbatim: stored as the bytes that the message has.
 //   - feature level: the version of the log's formats that all nodes of a cluster support.
@@ -94,6 +96,8 @@ type header struct {
 	frame               []byte
 }
 
+// readHeader returns the sizes that a body declares, and its zstd frame. It rejects sizes above sizeMax, so that a
+// damaged body cannot make the decoder allocate more.
 func readHeader(body []byte) (h header, err error) {
 	rest, ok := bytes.CutPrefix(body, []byte(magic))
 	if !ok {
