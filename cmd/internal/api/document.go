@@ -12,6 +12,7 @@
 //   - dead letter: samples that a destination has refused, and that are kept for an operator.
 //   - replay: sending delivered samples again from the log.
 //   - gap: a period that is missing for a whole group or at a destination. It is provisional until it gets an ID.
+//   - stale: a status document of a node that could not reach the leader. Its facts may be out of date.
 //   - late batch: samples that enter the log after newer ones of their group.
 //   - verify: the command that compares a storage with the servers. A finding is a period in which they differ.
 //   - refill: the command that copies missing samples from the servers to a storage. It is unattended if the leader
@@ -59,7 +60,9 @@ func (d *Document) HasReplicatedState() bool {
 	return !d.Stale || len(d.Groups)+len(d.Destinations) > 0
 }
 
-// Summary answers in one line what an operator asks first: is something wrong, and is anything lost?
+// Summary answers in one line what an operator asks first: is something wrong, and is anything lost? The line has the
+// number of problems, whether writes are accepted, and the worst that is known about the data. For example: "No
+// problems. Writes are accepted, no gaps since Jan 2."
 func (d *Document) Summary() string {
 	effects := map[string]bool{}
 	for _, p := range d.Problems {
@@ -320,7 +323,8 @@ type Switchover struct {
 	*DeprecatedSwitchover
 }
 
-// GapText returns a suffix that names the gap which MissingSeconds refers to.
+// GapText returns the suffix to print after MissingSeconds, the time that is missing around the switchover. It names
+// the gap, or says "so far" while the gap is provisional and may still change.
 func (s *Switchover) GapText() string {
 	if s.GapID == 0 {
 		return " (so far)"
@@ -360,9 +364,10 @@ type DestinationStatus struct {
 	LastDrops map[string]LastDrop `json:"last_drops,omitempty"`
 }
 
-// MissedAfterRename returns how many samples in a destination's backlog were accepted before a second destination was
-// added, so that the second one does not receive them. accepted and replayed are the second destination's counters. A
-// renamed destination counts as a new one, so these are the samples that only the old name's backlog has.
+// MissedAfterRename returns how many samples a destination would miss if it replaced another one under a new name. A
+// renamed destination counts as a new one, and receives only the samples that are accepted after it was added. backlog
+// is the old name's backlog. accepted and replayed are the new name's counters, so accepted-replayed samples have
+// arrived since the rename. The rest of the backlog is older, and only the old name has it.
 func MissedAfterRename(backlog, accepted, replayed uint64) uint64 {
 	return backlog - min(backlog, accepted-replayed)
 }

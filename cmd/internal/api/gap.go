@@ -73,7 +73,8 @@ func NewGapList(records []fsm.GapRecord, since int64) GapList {
 	return list
 }
 
-// NewGap converts one gap from the replicated state.
+// NewGap converts one gap from the replicated state, whose times are in milliseconds. r.Taken counts the samples that
+// late batches have added to the gap, and r.Source is the source that has sent them.
 func NewGap(r *fsm.GapRecord) Gap {
 	g := Gap{
 		ID: r.ID, Destination: r.Destination, From: timeOf(r.From), To: timeOf(r.To), Cause: r.Cause, State: GapOpen,

@@ -46,7 +46,8 @@ func (g *Gap) RefillCommand() string {
 	return fmt.Sprint("highlander refill --gap ", g.ID)
 }
 
-// MissingText says how much time is missing.
+// MissingText formats the total length of the gap's parts that are still missing, as at least one second. An ongoing
+// gap counts until now.
 func (g *Gap) MissingText(now time.Time) string {
 	switch {
 	case g.State == GapClosed:
@@ -90,7 +91,8 @@ var causeTexts = map[string]string{
 	"skipped":           "skipped by an operator",
 }
 
-// CauseText explains the cause.
+// CauseText explains the gap's cause in words. A cause without a text of its own is a reason for which samples were
+// dropped at a destination.
 func (g *Gap) CauseText() string {
 	if known := causeTexts[g.Cause]; known != "" {
 		return known
@@ -112,7 +114,9 @@ type GapSummary struct {
 }
 
 // SummarizeGaps counts the gaps of the state for the status. since is when the recording of gaps began. If it is 0, as
-// below feature level 5, the result is nil.
+// below feature level 5, the result is nil. An ongoing gap counts as a silent group, and any other gap without an ID as
+// provisional. NoneSince is the end of the newest missing time in the remaining gaps, or else since. Recent counts the
+// open ones found within the last day.
 func SummarizeGaps(records []fsm.GapRecord, since int64, now time.Time) *GapSummary {
 	if since == 0 {
 		return nil
@@ -154,7 +158,7 @@ func (s *GapSummary) clause() string {
 	return "no gaps since " + s.NoneSince.Format(layout)
 }
 
-// Filtered returns the number of samples that were dropped on purpose by the configuration. See IsFiltered.
+// Filtered returns the number of samples that the configuration has dropped on purpose, for example by relabelling.
 func (s DestinationSamples) Filtered() (samples uint64) {
 	for reason, n := range s.Dropped {
 		if IsFiltered(reason) {
@@ -164,7 +168,7 @@ func (s DestinationSamples) Filtered() (samples uint64) {
 	return samples
 }
 
-// Lost returns the number of dropped samples that Filtered does not count.
+// Lost returns the number of dropped samples, except those that a filter such as relabelling has excluded on purpose.
 func (s DestinationSamples) Lost() (samples uint64) {
 	for _, n := range s.Unfiltered() {
 		samples += n
@@ -172,7 +176,7 @@ func (s DestinationSamples) Lost() (samples uint64) {
 	return samples
 }
 
-// Unfiltered returns the samples that Lost counts, by reason.
+// Unfiltered returns the dropped samples by reason, except those that a filter such as relabelling has excluded.
 func (s DestinationSamples) Unfiltered() map[string]uint64 {
 	others := map[string]uint64{}
 	for reason, n := range s.Dropped {

@@ -10,8 +10,9 @@ import (
 // silence after 20 s, but a restart of Prometheus can take that long.
 const silenceShownAfter = 40 * time.Second
 
-// ShownGaps returns the gaps of the state, without the ongoing silences of groups that are still too short to report.
-// since is when the recording of gaps began.
+// ShownGaps returns the gaps of the state that are worth showing. It omits the ongoing silence of a group until that
+// has been recorded for silenceShownAfter and for several scrape intervals, so that a restart of Prometheus is not
+// reported. since is when the recording of gaps began.
 func ShownGaps(state *fsm.FSM, now time.Time) (gaps []fsm.GapRecord, since int64) {
 	all, since := state.Gaps()
 	for i := range all {

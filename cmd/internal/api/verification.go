@@ -47,7 +47,9 @@ type Verification struct {
 	IsOverdue    bool    `json:"overdue"`                 // no run has finished for twice that time
 }
 
-// NewVerification converts a destination's verification record from the replicated state.
+// NewVerification converts a destination's results of verify from the replicated state. Proven is the newest period in
+// which verify has found the storage complete. ProvenGroups and IsEverySeries say how many groups and which series were
+// compared in it.
 func NewVerification(destination string, v *fsm.Verification) Verification {
 	described := Verification{
 		Destination: destination, LastResult: v.Last.Result, LastAt: timeOf(v.Last.Time),

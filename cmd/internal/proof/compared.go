@@ -15,7 +15,8 @@ const (
 
 // addCompared records the time in which a run has compared every group, with or without findings, and advances the
 // schedule. Only time counts in which a server of each group was scraping, and for which no more samples are expected.
-// A narrowed run records nothing.
+// A narrowed run records nothing. It also sets p.Delay, the largest lag of timestamps behind their scrapes, and adds
+// the keys of the compared groups to p.Groups. every is the time between scheduled runs.
 func (p *Proof) addCompared(r *Run, every time.Duration) {
 	if r.IsNarrowed || len(r.ByGroup) == 0 {
 		return
@@ -38,8 +39,9 @@ func (p *Proof) addCompared(r *Run, every time.Duration) {
 }
 
 // addSpan adds a period to the compared time. If one of two spans contains the other, the larger one stays. Spans that
-// only overlap or touch are joined, and the result claims the weaker coverage of the two. Above spansMax a span is
-// dropped, so less time counts as verified (PRF-4).
+// only overlap or touch are joined, and the result claims only what holds for both: the smaller number of groups, and
+// every series only if both checked every series. Above spansMax a span is dropped, so less time counts as verified
+// (PRF-4).
 func (p *Proof) addSpan(added fsm.ProofSpan) {
 	var spans []fsm.ProofSpan
 	for _, known := range p.Compared {

@@ -29,6 +29,9 @@
 //   - compared time: the periods (spans) that runs have checked, with or without findings.
 //   - verified period: the newest part of the compared time that has neither a finding nor a gap.
 //   - settled: no more samples are expected for that time. The next scheduled run begins at SettledTo.
+//   - schedule: SettledTo, and two more times. Runs have reached a final result up to CheckedTo, and have looked as
+//     far as AwaitedTo. In between, samples were still on their way.
+//   - waiting: a hole whose samples may still arrive, from the backlog or from a server.
 //   - feature level: the version of the replicated formats that all nodes support. Level 7 stores a summary of runs,
 //     level 8 a whole proof, and level 9 also whether a finding is exact.
 //

@@ -16,9 +16,10 @@ func reachOf(every time.Duration) int64 {
 	return max(fsm.VerifyReach, 2*every).Milliseconds()
 }
 
-// advance moves the schedule forward past a run, unless that would skip time that a regular run can still check. The
-// next run then begins at settledTo, before which no more samples are expected. If samples were still on their way,
-// AwaitedTo ends up after CheckedTo, which makes Due repeat that part.
+// advance moves the schedule forward past the run r. settledTo is the time before which r expects no more samples.
+// Nothing moves if r began after p.SettledTo and a scheduled run can still reach back that far, because the time in
+// between would never be checked. If samples were still on their way, AwaitedTo ends up after CheckedTo, which makes
+// Due repeat that part.
 func (p *Proof) advance(r *Run, settledTo int64, every time.Duration) {
 	if p.CheckedTo != 0 && r.Period.From > p.SettledTo && r.Period.To-p.SettledTo < reachOf(every) {
 		return
@@ -62,8 +63,9 @@ func (p *Proof) Due(now time.Time, known fsm.Period, every time.Duration) (due f
 // recheckMax is the longest period that one recheck of findings covers.
 const recheckMax = 2 * hour
 
-// Rechecks returns the runs that would recheck the open findings, newest first. It omits time beyond fsm.VerifyReach,
-// because servers retain little more than a week of data.
+// Rechecks returns the runs that would recheck the open findings, newest first. Each is a copy of its finding, with a
+// period of at most recheckMax. known ends at the newest samples that should have arrived. Time that lies more than
+// fsm.VerifyReach before that is omitted, because servers retain little more than a week of data.
 func (p *Proof) Rechecks(known fsm.Period) (rechecks []fsm.ProofFinding) {
 	kept := fsm.Period{From: known.To - fsm.VerifyReach.Milliseconds(), To: known.To}
 	for _, f := range slices.Backward(p.Open()) {

@@ -83,7 +83,8 @@ func covers(run, other fsm.ProofSelection) bool {
 	return len(other.Match) > 0 && isSubset(other.Match, run.Match)
 }
 
-// Flags returns the flags for a verify run that checks everything in s.
+// Flags returns the flags for a verify run that checks everything in s. Without --match, verify may check only some
+// series of each metric, so a selection of all series needs a selector that matches everything.
 func Flags(s fsm.ProofSelection) (flags []string) {
 	if len(s.Match) == 0 && !s.IsSample {
 		s.Match = []string{everySeries}
@@ -111,7 +112,8 @@ func (p *Proof) resolveFindings(r *Run) (hasResolved bool) {
 }
 
 // resolvedPartsOf returns the parts of f that the run has resolved: it would have detected f there, and found nothing.
-// A run cannot resolve time that no server retains any more, or anything if it did not read all servers.
+// A run cannot resolve time that no server retains any more, or anything if it did not read all servers. The comparison
+// after a refill (OnlyResolves) may cover a single group, so it cannot resolve a finding of several groups.
 func (r *Run) resolvedPartsOf(f fsm.ProofFinding) periods {
 	groups := slices.DeleteFunc(slices.Clone(r.ByGroup), func(g Group) bool { return !mayBeSame(keyOf(g.ID), f.Group) })
 	if r.Selection.LacksServers || len(groups) == 0 || f.Group == 0 && r.OnlyResolves {

@@ -26,7 +26,8 @@ func (ps periods) without(others ...fsm.Period) periods {
 // within returns the time of ps that is also in one of others.
 func (ps periods) within(others ...fsm.Period) periods { return ps.without(ps.without(others...)...) }
 
-// widened returns ps with each period extended by margin at both ends.
+// widened returns ps with each period extended by margin at both ends. Series that a run did not check may be missing
+// samples that far beyond a finding or a gap.
 func (ps periods) widened() (wide periods) {
 	for _, p := range ps {
 		wide = append(wide, fsm.Period{From: p.From - margin, To: p.To + margin})
@@ -45,6 +46,7 @@ func (ps periods) enclosure() (all fsm.Period) {
 	return all
 }
 
+// since returns the period that begins at t and never ends.
 func since(t int64) fsm.Period { return fsm.Period{From: t, To: math.MaxInt64} }
 
 func contains(outer, inner fsm.Period) bool { return outer.From <= inner.From && inner.To <= outer.To }

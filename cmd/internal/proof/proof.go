@@ -102,8 +102,9 @@ func (k Keeper) Acknowledge(ctx context.Context, destination string) (open []fsm
 	return open, err
 }
 
-// change applies edit to a destination's proof and commits it. It retries if another change was committed between the
-// read and the write.
+// change applies edit to a destination's proof and, if edit reports a change, commits the result as the next revision
+// with a fresh summary. The state refuses it with fsm.ErrInUse if another change was committed between the read and the
+// write; change then starts again. IsRefilled is cleared because only records of feature level 7 use it.
 func (k Keeper) change(ctx context.Context, destination string, edit func(*Proof) (isChanged bool)) (err error) {
 	const attempts = 10
 	for range attempts {

@@ -63,6 +63,7 @@ func NewRun(request Request, configured *config.Verify) *Run {
 // everySeries is a selector that makes verify check all series, even at a large site.
 const everySeries = `{__name__!=""}`
 
+// selectsAll reports whether a selector is one of the two usual ways to match every series, and so narrows no run.
 func selectsAll(selector string) bool {
 	return selector == everySeries || selector == `{__name__=~".+"}`
 }
@@ -77,8 +78,9 @@ func keyOf(id fsm.GroupID) uint64 { return xxh3.HashString(id.Tenant+"\xff"+id.N
 // sourceRetryMax is how long a server keeps retrying samples that it cannot send.
 const sourceRetryMax = 2 * hour
 
-// awaitSources classifies the holes that are newer than what the sources have sent. A server that is cut off at 01:50
-// delivers those minutes after the nightly run, so they count as waiting. After two hours they become a finding.
+// awaitSources classifies g.Unsent, the holes that are newer than anything that the servers have sent to highlander. A
+// server that is cut off at 01:50 delivers those minutes after the nightly run, so they count as waiting. A server
+// retries for only two hours, so older parts become findings.
 func (g *Group) awaitSources(now int64) {
 	awaited := since(now - sourceRetryMax)
 	g.Findings = append(periods(g.Unsent).without(awaited), g.Findings...)

@@ -62,7 +62,8 @@ func Name(name string) string {
 	return name
 }
 
-// Names is like List, but formats each name with Name.
+// Names joins names for a message: n1, n2 and n3. It quotes each name that is unprintable or could be mistaken for a
+// command.
 func Names(names []string) string {
 	quoted := make([]string, len(names))
 	for i, name := range names {

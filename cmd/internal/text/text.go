@@ -29,7 +29,8 @@ func Duration(d time.Duration) string {
 	return fmt.Sprintf("%.0fd", d.Hours()/24)
 }
 
-// Seconds is Duration for a number of seconds, which may be too large for a time.Duration.
+// Seconds writes a number of seconds in the largest unit that is precise enough: 12s, 5m, 3h. The number may be too
+// large for a time.Duration.
 func Seconds(seconds float64) string {
 	if seconds > (100 * 365 * 24 * time.Hour).Seconds() {
 		return "more than 100 years"
@@ -90,7 +91,7 @@ func Count[T Integer](n T, thing string) string {
 	return Number(n) + " " + thing + VerbForm(int(n), "", "s")
 }
 
-// CountIs is Count with the verb that fits: 1 sample is, 2 samples are.
+// CountIs writes a number of things with the verb that fits: 1 sample is, 2 samples are.
 func CountIs[T Integer](n T, thing string) string {
 	return Count(n, thing) + " " + VerbForm(int(n), "is", "are")
 }

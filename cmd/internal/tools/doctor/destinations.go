@@ -84,8 +84,9 @@ func (d *doctor) probeForBacklog(r *config.RemoteWrite, tenant string) {
 	}
 }
 
-// probeDestination sends a destination a new sample, and then an old one. An empty storage would accept a
-// first sample of any age.
+// probeDestination checks that a destination accepts a new sample, and then an old one, as it must after an outage. The
+// new sample comes first because an empty storage would accept a first sample of any age. If a window is configured for
+// the destination, that window is tested instead of the fixed age oldSample.
 func (d *doctor) probeDestination(r *config.RemoteWrite, tenant string) {
 	if _, err := d.sendSample(r, tenant, 0); err != nil {
 		d.reportFailedProbe(r, err)
@@ -111,6 +112,7 @@ const allowOldSamples = "Allow old samples there: out_of_order_time_window in Pr
 
 var errNoAnswer = errors.New("no response")
 
+// sendSample sends a destination one test sample of this age. tooOld reports whether it was refused for its age.
 func (d *doctor) sendSample(r *config.RemoteWrite, tenant string, age time.Duration) (tooOld bool, err error) {
 	return d.send(r, tenant, time.Now().Add(-age))
 }

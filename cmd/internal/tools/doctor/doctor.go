@@ -79,7 +79,9 @@ func (d *doctor) hasCriticalFinding() bool {
 	return slices.ContainsFunc(d.found, func(f Finding) bool { return f.Severity == api.Critical })
 }
 
-// Run runs all checks and returns their findings. isWrong is set if any finding is critical.
+// Run runs all checks and returns their findings. isWrong is set if any finding is critical. A new test sample can make
+// a storage refuse an older backlog. So samples are sent (mayWrite) only if a running node reports the age of the
+// backlog, or if the operator asks for them.
 func Run(ctx context.Context, in *Input) (found []Finding, isWrong bool) {
 	age, isKnown := ageOfPendingSamples(&in.Status, time.Now())
 	d := &doctor{

@@ -55,8 +55,9 @@ func (d *doctor) checkNodes() {
 }
 
 // isNoMember reports whether an unreachable address in cluster.join is known not to belong to a member of the running
-// cluster. The list may use a different name for a member than the cluster does, so this is known only if every member
-// that is down appears in the list.
+// cluster. That requires a list with more addresses than the cluster has members. The list may also use a different
+// name for a member than the cluster does, so a member that is down and absent from the list could be this address. The
+// result is false in that case.
 func (d *doctor) isNoMember(address string) bool {
 	members := d.in.Status.Cluster.Nodes
 	if len(members) == 0 || len(members) >= len(d.config.Cluster.Join) {

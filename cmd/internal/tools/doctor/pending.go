@@ -9,9 +9,10 @@ import (
 // sourcesKeep is how long a silent source may still have samples that it has not sent.
 const sourcesKeep = 3 * time.Hour
 
-// ageOfPendingSamples returns the age of the oldest samples that are still to be delivered, from a backlog or from a
-// group that is behind. The age is based on their timestamps, not on when they were accepted. isKnown is false if the
-// status does not contain this information.
+// ageOfPendingSamples returns the age of the oldest samples that are still to be delivered, by their timestamps. They
+// are in a destination's backlog, or still with a group's servers, which have yet to send everything after the group's
+// newest sample. A silent group stops counting once that sample is sourcesKeep old. isKnown is false if the status is
+// stale, or has a backlog without a timestamp.
 func ageOfPendingSamples(doc *api.Document, now time.Time) (age time.Duration, isKnown bool) {
 	isKnown = !doc.Stale
 	for i := range doc.Destinations {
