@@ -58,7 +58,7 @@ func planHAProxy(plan *clusterPlan) (haproxyPlan, error) {
 	return proxy, nil
 }
 
-// haproxyServer returns the node's line in a backend.
+// haproxyServer returns the node's line in a backend of the HAProxy configuration. It points to the node's web port.
 func (n plannedNode) haproxyServer() string { return "server " + n.name + " " + n.web }
 
 // findUnusedPort returns the lowest port, starting at port, that no node uses. HAProxy may share a machine with any

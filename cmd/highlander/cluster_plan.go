@@ -54,7 +54,8 @@ func (n plannedNode) isLocal() bool {
 }
 
 // readPlan reads the folders that earlier runs of `cluster init` have written to dir. Such a folder has the name of its
-// node, a configuration file and a certificate.
+// node, a configuration file and a certificate. The plan lists these nodes as existing, and has all their cluster.join
+// addresses in joined. The first node's file becomes the template for new nodes, and supplies the destinations.
 func readPlan(dir string) (*clusterPlan, error) {
 	plan := &clusterPlan{dir: dir}
 	entries, err := os.ReadDir(dir)
@@ -203,7 +204,8 @@ func (p *clusterPlan) setDestinations(urls []string) error {
 	return nil
 }
 
-// addresses returns cluster.join for the new nodes.
+// addresses returns cluster.join for the new nodes, without duplicates: the addresses that the existing nodes already
+// list there, and then the cluster address of every existing and added node.
 func (p *clusterPlan) addresses() (all []string) {
 	listed := slices.Clone(p.joined)
 	for _, n := range slices.Concat(p.existing, p.added) {

@@ -8,6 +8,8 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
+// leaveCluster runs `cluster leave`, which takes this node out of its cluster. If Prometheus servers have a
+// remote_write entry of their own for the node (a path), it then explains how to remove that entry.
 func leaveCluster(c *invocation) error {
 	doc, _ := c.readStatus() // only for the advice; the command has an error of its own if the node does not respond
 	const done = "This node has left its cluster. To start it again, use --cluster.rejoin."
@@ -18,6 +20,8 @@ func leaveCluster(c *invocation) error {
 	return nil
 }
 
+// removeNode runs `cluster remove` for the node with the given name or UUID. If Prometheus servers have a remote_write
+// entry of their own for the node (a path), it then explains how to remove that entry.
 func removeNode(c *invocation) error {
 	name := c.Args().First()
 	doc, _ := c.readStatus() // as above

@@ -18,6 +18,8 @@ type nextSteps struct {
 	proxy haproxyPlan
 }
 
+// print lists the files that `cluster init` has written, and explains how to start the new nodes. For a new cluster it
+// then shows two ways to connect Prometheus, and for an existing cluster what must be updated.
 func (s nextSteps) print() {
 	var written []string
 	for _, n := range s.plan.added {
@@ -41,8 +43,10 @@ func (s nextSteps) print() {
 	s.printPaths()
 }
 
+// isLocal reports whether the whole cluster runs on this machine. Either all nodes have loopback addresses or none has.
 func (s nextSteps) isLocal() bool { return s.plan.added[0].isLocal() }
 
+// pathOf returns a path within the directory of `cluster init`, quoted for a shell if necessary.
 func (s nextSteps) pathOf(parts ...string) string {
 	return text.ShellWord(filepath.Join(append([]string{s.plan.dir}, parts...)...))
 }
@@ -55,6 +59,7 @@ func (s nextSteps) printLocalStart() {
 	fmt.Fprintf(s.out, "\nSee the cluster:\n  highlander status --config.file %s\n", s.pathOf(s.plan.added[0].name, nodeFile))
 }
 
+// printStart prints the commands that copy the files of each new node to its machine, and start the node there.
 func (s nextSteps) printStart() {
 	fmt.Fprintln(s.out, "\nCopy the files to each machine:")
 	for _, n := range s.plan.added {
@@ -75,6 +80,8 @@ func (s nextSteps) printStart() {
 	fmt.Fprintf(s.out, "\nSee the cluster:\n  highlander status --url http://%s\n", first.web)
 }
 
+// printHAProxy prints how to start the HAProxy that forwards a Prometheus server's writes to the nodes, and the
+// remote_write entry that points to it.
 func (s nextSteps) printHAProxy() {
 	if s.isLocal() {
 		fmt.Fprintf(s.out, "\nStart HAProxy in front of the nodes:\n  haproxy -f %s\n", s.pathOf(haproxyFile))
@@ -121,6 +128,7 @@ func (s nextSteps) printChanges() {
 	}
 }
 
+// writeURL returns the remote_write URL for one Prometheus server (source) of an HA pair (group).
 func writeURL(address, group, source string) string {
 	return fmt.Sprintf("http://%s/api/v1/write?highlander_group=%s&highlander_source=%s", address, group, source)
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
+// exportCommand defines `dead-letter export`. Dead letters are samples that a storage has refused, and selection has
+// the flags that choose among them. The output format is fixed, so the command has no --output.
 func exportCommand(p *program, selection []cli.Flag) *cli.Command {
 	flags := adminFlags(append(selection, &cli.StringFlag{Name: "tenant", Usage: "`TENANT` only the dead letters of this tenant"})...)
 	return &cli.Command{
@@ -72,8 +74,8 @@ func exportDeadLetters(c *invocation) error {
 	return nil
 }
 
-// selectForExport returns the dead letters that the argument and the flags select. They must all belong to one tenant,
-// because OpenMetrics text cannot record the tenant of a sample.
+// selectForExport returns the dead letters (samples that a storage has refused) that the argument and the flags select.
+// They must all belong to one tenant, because OpenMetrics text cannot record the tenant of a sample.
 func selectForExport(c *invocation) ([]api.DeadLetter, error) {
 	selected := api.LetterSelection{ID: c.Args().First(), Destination: c.String("destination"), Reason: c.String("reason")}
 	letters, err := readDeadLetters(c)

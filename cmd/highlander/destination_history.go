@@ -16,6 +16,8 @@ func showDestinationHistory(c *invocation) error {
 	return c.out.print(history, func() { printDestinationHistory(c.out, &history) })
 }
 
+// printDestinationHistory prints a storage's uptime, a table of its traffic and downtime per day, and its latest
+// outages. If no request or outage has been recorded yet (NotTried), it prints only the summary.
 func printDestinationHistory(out *printer, h *api.DestinationHistory) {
 	out.printWrapped("", "", h.Summary())
 	if h.NotTried {

@@ -11,7 +11,8 @@ import (
 // A filter with a typo matches nothing, which would look like "all is well". So commands check the names in their
 // filters.
 
-// checkGroupFilter returns an error if the cluster has no such group. A nil tenant or name matches any.
+// checkGroupFilter returns an error if the cluster has no group (HA pair) with this tenant and name. Otherwise a filter
+// with a typo would match nothing, and look like "all is well". A nil tenant or name matches any.
 func checkGroupFilter(doc *api.Document, tenant, name *string) error {
 	if doc.GroupsLeftOut > 0 { // the group may be one of these
 		return nil
@@ -35,7 +36,8 @@ func checkGroupFilter(doc *api.Document, tenant, name *string) error {
 	return fmt.Errorf("there is no %s: `highlander source list` shows the groups and their tenants", strings.Join(unknown, " of "))
 }
 
-// checkGroupFlags is checkGroupFilter for --tenant and --group, each of which may be absent.
+// checkGroupFlags returns an error if --tenant and --group match no group (HA pair) of the cluster, so that a typo does
+// not pass as an empty result. It asks the node only if one of the flags is set.
 func (c *invocation) checkGroupFlags() error {
 	valueOf := func(flag string) *string {
 		if !c.IsSet(flag) {
@@ -54,7 +56,8 @@ func (c *invocation) checkGroupFlags() error {
 }
 
 // checkGapFilter returns an error if the filter names a group or destination that appears neither in the cluster nor in
-// a gap. A gap can outlive its group or destination.
+// a gap (a period of missing samples), so that a typo does not pass as "no gaps". A gap can outlive its group or
+// destination.
 func (c *invocation) checkGapFilter(filter api.GapChange, gaps []api.Gap) error {
 	if filter.Group == "" && filter.Destination == "" {
 		return nil

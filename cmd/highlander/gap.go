@@ -38,6 +38,7 @@ func gapCommand(p *program) *cli.Command {
 	}
 }
 
+// readGapSelection returns the filter that --tenant, --group and --destination give to the `gap` commands.
 func readGapSelection(c *invocation) (api.GapChange, error) {
 	selected := api.GapChange{Tenant: c.String("tenant"), Group: c.String("group"), Destination: c.String("destination")}
 	if selected.Tenant != "" && selected.Group == "" {
@@ -46,6 +47,8 @@ func readGapSelection(c *invocation) (api.GapChange, error) {
 	return selected, nil
 }
 
+// listGaps runs `gap list`, which shows the periods that are missing for a whole group (HA pair) or at a destination,
+// and how to restore them. list.Since is when the cluster began to record gaps; it is zero if it does not yet.
 func listGaps(c *invocation) error {
 	selected, err := readGapSelection(c)
 	if err != nil {
@@ -76,6 +79,8 @@ func listGaps(c *invocation) error {
 	})
 }
 
+// printGaps prints a table of the periods of missing samples, and explains each cause that occurs in it. A gap whose
+// group is still silent has neither an ID nor an end. Columns whose title begins with + need --wide.
 func printGaps(out *printer, gaps []api.Gap) {
 	timeOr := func(t time.Time, otherwise string) string {
 		if t.IsZero() {
@@ -103,7 +108,8 @@ func printGaps(out *printer, gaps []api.Gap) {
 	fmt.Fprintf(out, "\n%s\n", strings.Join(slices.Compact(causes), "\n"))
 }
 
-// printRefills prints what the automatic refill of each gap is waiting for, or why the cluster has given up on it.
+// printRefills prints what the automatic refill of each gap is waiting for, or why the cluster has given up on it. A
+// refill copies the samples of a gap, a missing period, from the Prometheus servers to the storage.
 func (c *invocation) printRefills(gaps []api.Gap) {
 	for i := range gaps {
 		if sentence := gaps[i].RefillText(); sentence != "" {

@@ -21,7 +21,8 @@ func (l *commandLine) currentFlag(name string) (current string, ignored bool) {
 	return name, false
 }
 
-// currentCommand is like currentFlag, but for the name of a subcommand.
+// currentCommand returns the current name of a subcommand, and records a warning if name is deprecated. l.name is the
+// command that has been read so far.
 func (l *commandLine) currentCommand(name string) string {
 	if l.name == "highlander dead-letter" && name == "replay" {
 		l.warnOnce("dead-letter replay is deprecated, use dead-letter retry")

@@ -154,8 +154,9 @@ func (m *openMetrics) escapeLabels() {
 	m.series = escaped
 }
 
-// write writes all series, each with its samples in the order of time, and returns the number of samples. A sample that
-// several destinations have refused is written once. Errors are left to the Flush of out.
+// write writes all series as OpenMetrics text, each with its samples in the order of time, and returns the number of
+// samples. Of several samples with the same timestamp only the first is written, as when several destinations have
+// refused it; one with a different value is counted in m.leftOut. Errors are left to the Flush of out.
 func (m *openMetrics) write(out *bufio.Writer) (written int) {
 	byName := func(a, b seriesText) int { return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.whole, b.whole)) }
 	for _, series := range slices.SortedFunc(maps.Keys(m.series), byName) {

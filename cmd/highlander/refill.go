@@ -67,6 +67,7 @@ func refillStorage(c *invocation) error {
 	return errPrinted
 }
 
+// readFlags reads the flags that `refill` has in addition to those of `verify`. r.gap stays 0 without --gap.
 func (r *refillRun) readFlags() (err error) {
 	r.options.AreRulesUnchanged = r.Bool("rules-unchanged")
 	r.options.SendsOnlyMatching = r.Bool("only-matching")
@@ -82,8 +83,8 @@ func (r *refillRun) readFlags() (err error) {
 	return nil
 }
 
-// applyGap takes the period, the group and the destination from the gap that --gap names. --since and --until override
-// the start and end of the period.
+// applyGap takes the period, the group and the destination to refill from the gap that --gap names. A gap is a period
+// that the cluster lists as missing. --since and --until override the start and end of the period.
 func (r *refillRun) applyGap() error {
 	var list api.GapList
 	if err := r.nodeClient().get(api.GapsPath, &list); err != nil {
@@ -155,9 +156,10 @@ func (r *refillRun) run() (err error) {
 	return err
 }
 
-// recordResolved reports the last comparison to the cluster, which resolves the findings of earlier verify runs that it
-// no longer shows. It neither adds findings nor extends the verified period. Below feature level 8, the cluster cannot
-// record such a run.
+// recordResolved reports the refill's last comparison of storage and servers to the cluster. The cluster then drops
+// those findings (differences that earlier verify runs have found) that the comparison no longer shows. It neither adds
+// findings nor extends the verified period. Nothing is reported if the cluster keeps no record of this run (r.recorded
+// is nil), or is below feature level 8, which cannot record such a run.
 func (r *refillRun) recordResolved(outcome *refill.Outcome) {
 	if report := cmp.Or(outcome.After, outcome.Before); report != nil && r.recorded != nil && r.level >= fsm.Level8 {
 		r.recorded.OnlyResolves = true
@@ -165,6 +167,8 @@ func (r *refillRun) recordResolved(outcome *refill.Outcome) {
 	}
 }
 
+// newRun returns the refill.Run that does the work of the command: it compares the storage with the Prometheus servers,
+// and sends the missing samples through the node.
 func (r *refillRun) newRun() *refill.Run {
 	return refill.New(refill.Options{
 		Checker: r.checker, Period: r.period, Node: r.nodeClient().Client, Destination: r.destination, Gap: r.gap,
@@ -208,7 +212,9 @@ func (r *refillRun) confirmPlans(plans []*verify.Plan) error {
 }
 
 // printResult prints what the refill has sent, what it has left out and why, the comparison after sending
-// (result.After), and what remains to be done.
+// (result.After), and what remains to be done. The lease is the lock that keeps other writers of old samples out of a
+// group. result.Inherited has the gaps that remain at other destinations, because a refill writes to only one.
+// result.PartlyRead explains the gaps that stay open because not all servers of their group were named.
 func (r *refillRun) printResult() {
 	result := r.result
 	if result.After == nil {
@@ -261,7 +267,8 @@ func (r *refillRun) printResult() {
 	}
 }
 
-// waitingPrinter returns a function that prints the reason for a wait, at most once per progressEvery watch intervals.
+// waitingPrinter returns a function that prints the reason for a wait to standard error, at most once per progressEvery
+// times c.watchInterval, the refresh period of `status --watch`. The function is safe for concurrent use.
 func (c *invocation) waitingPrinter() func(reason string) {
 	var mu sync.Mutex
 	last := c.now()

@@ -63,8 +63,9 @@ func replayDestination(c *invocation) error {
 	return c.followReplay(command.Name, started.ID)
 }
 
-// startReplay shows how much the replay would send, asks for confirmation, and starts the replay. With --yes it skips
-// the plan, so that the leader reads the log only once.
+// startReplay starts a replay, which sends a destination the delivered samples that the log still has. command arrives
+// as a dry run (ReplayOpPlan), whose result is shown for confirmation first. With --yes the dry run is skipped, so that
+// the leader reads the log only once.
 func (c *invocation) startReplay(command api.ReplayChange) (effect api.ReplayEffect, err error) {
 	yes, err := c.flagIsOn("yes")
 	if err != nil {
@@ -85,6 +86,7 @@ func (c *invocation) startReplay(command api.ReplayChange) (effect api.ReplayEff
 	return effect, err
 }
 
+// describePlan says what a replay sends to a destination again: the number of samples, their size and their time range.
 func describePlan(e api.ReplayEffect) string {
 	return fmt.Sprintf("%s (%s, from %s to %s UTC)", text.Count(e.Samples, "sample"), text.Size(e.Bytes),
 		timeText(e.OldestAt), timeText(e.NewestAt))
@@ -106,7 +108,8 @@ func (c *invocation) giveUpHeld(name string) error {
 	return c.endReplay(api.ReplayChange{Op: api.ReplayOpGiveUp, Name: name}, "Gave up %s that %s has refused as too old.")
 }
 
-// endReplay sends a cancel or give-up command. done is the format of the message to print, and gets the number of
+// endReplay asks the cluster to cancel a running replay (a second delivery of samples from the log), or to give up the
+// refused samples that the log keeps for one. done is the format of the message to print, and gets the number of
 // samples and the destination's name.
 func (c *invocation) endReplay(command api.ReplayChange, done string) error {
 	var effect api.ReplayEffect
@@ -124,7 +127,9 @@ func findDestination(doc *api.Document, name string) api.DestinationStatus {
 	return api.DestinationStatus{}
 }
 
-// followReplay prints the progress of a replay until it finishes. The replay continues if this command exits.
+// followReplay prints the progress of a replay, which sends delivered samples to the destination name again, until it
+// finishes. The status shows only a destination's latest replay, and a later one has a higher id. The replay continues
+// if this command exits.
 func (c *invocation) followReplay(name string, id uint64) error {
 	ctx, restore := contextUntilSignal(c.ctx)
 	defer restore()

@@ -7,8 +7,13 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/text"
 )
 
-// printSaving prints how many samples came in and how many were kept for delivery. With --wide it also shows what
-// happened to the standbys' samples. Nodes of older releases, or at lower feature levels, do not count these samples.
+// printSaving prints how many samples came in and how many were kept for delivery. It prints nothing unless a standby,
+// a server of an HA pair whose samples are normally not forwarded, has sent some. Nodes of older releases, or at lower
+// feature levels, do not count these samples.
+//
+// With --wide it also shows what happened to the standbys' samples. They were stored, were already in the log from the
+// other server (covered), were missing but unsafe to store (withheld), were not compared (unexamined), or are still
+// buffered (pending).
 func printSaving(out *printer, groups []api.GroupStatus) {
 	titles, cells := groupCells(groups)
 	t := newTable(append(titles, "SENT BY STANDBYS", "STORED", "COVERED", "WITHHELD", "UNEXAMINED", "PENDING", "SAVED")...)

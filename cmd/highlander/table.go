@@ -74,7 +74,8 @@ func (p *printer) printTable(t *table) {
 	}
 }
 
-// columns returns the columns that are to be shown, with printable cells.
+// columns returns the columns that are to be shown, each as its title followed by its cells. A title that begins with +
+// marks a column for --wide only. Empty cells become "-", and cells with unprintable characters are quoted.
 func (t *table) columns(isWide bool) (columns []column) {
 	for i, title := range t.titles {
 		title, needsWide := strings.CutPrefix(title, "+")
@@ -110,7 +111,8 @@ func fitColumns(columns []column, width int) []column {
 	return columns[:1]
 }
 
-// leastWidth returns the width that the columns need if a final prose column is cut to proseWidthMin.
+// leastWidth returns the narrowest width in which the columns can be printed. A last column of free text (see
+// proseTitles) may be cut, so it counts as at most proseWidthMin. c[0] is a column's title.
 func leastWidth(columns []column) int {
 	width := columnGap * (len(columns) - 1)
 	for i, c := range columns {
@@ -143,7 +145,8 @@ func shortenNames(columns []column, width int) []column {
 	})
 }
 
-// changeNames returns a copy of the columns, with change applied to each word in the nameTitles columns.
+// changeNames returns a copy of the columns, with change applied to each word in the columns that hold names, such as
+// GROUP or NODE (nameTitles). The first element of a column is its title, and stays unchanged.
 func changeNames(columns []column, change func(name string) string) []column {
 	changed := slices.Clone(columns)
 	for i, c := range columns {

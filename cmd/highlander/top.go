@@ -103,6 +103,8 @@ func awaitTop(c *invocation, query url.Values) (api.Top, error) {
 	return api.Top{}, errors.New("the node has not read its log within ten minutes; try a node that is less busy")
 }
 
+// printTop prints the result of `top`: the total traffic, the share that the filters select, and a table each of the
+// groups, jobs and metrics that send the most. NEW counts the series that were absent in the previous minute.
 func printTop(out *printer, top *api.Top, isFiltered bool) {
 	fmt.Fprintln(out, top.Summary())
 	if isFiltered {

@@ -116,8 +116,9 @@ func (r *comparison) firstContactTimeout() time.Duration {
 	return 15 * r.watchInterval
 }
 
-// verify compares the period. With a node it first gives the storage some time, so that samples which have just left the
-// backlog do not seem to be missing.
+// verify compares the storage with the Prometheus servers for r.period. If a node is used, its backlog is read first
+// (scope.Backlog), so that undelivered samples do not count as missing. Samples that were delivered just before that
+// may not be visible to queries yet, so verify waits a moment before it compares.
 func (r *comparison) verify() (*verify.Report, error) {
 	if err := r.open(r.namesNode()); err != nil {
 		return nil, err
@@ -134,7 +135,8 @@ func (r *comparison) verify() (*verify.Report, error) {
 	return r.checker.Verify(r.ctx, scope)
 }
 
-// newComparison reads the flags that need no node.
+// newComparison prepares a run of verify or refill from the flags that can be read without asking a node. A run that
+// the leader has started (--unattended) is set up to exit when the leader's process does.
 func newComparison(c *invocation) (*comparison, error) {
 	r := &comparison{invocation: c, destination: c.flagValue("destination"), options: verify.Options{
 		Options: replicas.Options{ReplicaLabels: c.StringSlice("replica-label"), Now: c.now}, Reads: c.Int("reads"),
@@ -178,8 +180,10 @@ func (r *comparison) open(usesNode bool) (err error) {
 	return err
 }
 
-// readEndpoints takes the servers and the storage from the flags, or else from the node's configuration. The configured
-// credentials go only to the configured URLs.
+// readEndpoints fills r.options with the Prometheus servers and the storage to compare, the servers' remote_write
+// entry, the tenant to query, and the series to ignore. Flags take precedence over configured, the node's section
+// verify. The configured credentials and other settings apply only to the configured URLs, so that no secret goes to a
+// URL that only a flag names. Patience is how long to retry an endpoint that has not responded yet.
 func (r *comparison) readEndpoints(configured config.Verify) error {
 	o := &r.options
 	addresses := configured.Prometheus
@@ -234,6 +238,7 @@ func withConfigured(e fetch.Endpoint, file, urlKey, fileKey string) fetch.Endpoi
 	return e
 }
 
+// checkEndpoints returns a usage error unless at least one Prometheus server and the storage are named by valid URLs.
 func (r *comparison) checkEndpoints() error {
 	o := &r.options
 	switch {

@@ -35,8 +35,9 @@ func parseVerifySettings(shown string) (*config.Config, error) {
 	return c, nil
 }
 
-// chooseDestination sets the destination, unless a flag or a gap has already set it, and returns the settings for its
-// storage. known lists the cluster's destinations.
+// chooseDestination decides which destination's storage verify or refill compares, and returns the settings for
+// querying it. It sets r.destination, unless --destination or the gap of --gap has already set it. known lists the
+// cluster's destinations, and c is the node's configuration.
 func (r *comparison) chooseDestination(known []string, c *config.Config) (config.Verify, error) {
 	if !r.IsSet("query-url") && c.Verify.QueryURL == "" && len(api.QueryableDestinations(c)) == 0 {
 		return c.Verify, nil // checkEndpoints names the missing flags
@@ -61,8 +62,10 @@ func (r *comparison) chooseDestination(known []string, c *config.Config) (config
 	return c.Verify, nil // its credentials still apply if --query-url repeats its URL
 }
 
-// defaultDestination returns the destination to use when none is given, or an empty string if the flags and the
-// configuration are ambiguous.
+// defaultDestination returns the destination to compare when --destination is not given, or an empty string if the
+// choice is ambiguous. known lists the cluster's destinations. If there are several, the candidates are those with a
+// query URL in the configuration c, which must equal --query-url if that is set. The one that verify.destination names
+// is the first candidate, and is preferred.
 func (r *comparison) defaultDestination(known []string, c *config.Config) string {
 	candidates := api.QueryableDestinations(c)
 	if r.IsSet("query-url") {

@@ -79,8 +79,12 @@ func (r *comparison) readNode() error {
 	return nil
 }
 
-// scopeOf returns the scope of a comparison, including the backlog of the node, if there is one. The backlog must be
-// read before the storage is queried. A sample that is delivered in between then shows up in at least one of them.
+// scopeOf returns the period to compare, with what the node knows about samples that are not in the storage: the gaps
+// that it lists as missing, its undelivered backlog, and how far the servers have sent (SentTo). Without a node
+// (r.destination is empty), the scope has only the period and a printer for the progress of activity.
+//
+// The backlog must be read before the storage is queried. A sample that is delivered in between then shows up in at
+// least one of them.
 func (r *comparison) scopeOf(period compare.Period, activity string) (verify.Scope, error) {
 	scope := verify.Scope{Period: period, Progress: r.progressPrinter(activity)}
 	if r.destination == "" {

@@ -179,7 +179,8 @@ func (r *comparison) printFindings(findings []verify.Finding) {
 	}
 }
 
-// mainReason returns the first reason, and the number of others.
+// mainReason returns the table cell that says why refill would not send a finding's samples: the first reason, and the
+// number of others.
 func mainReason(reasons verify.Reasons) string {
 	switch len(reasons) {
 	case 0:
@@ -190,6 +191,7 @@ func mainReason(reasons verify.Reasons) string {
 	return fmt.Sprintf("%s +%d", reasons[0].Reason, len(reasons)-1)
 }
 
+// printReasons prints a line for each reason why refill does not send some samples, with their number and an example.
 func (r *comparison) printReasons(indent string, reasons verify.Reasons) {
 	for _, c := range reasons {
 		line := fmt.Sprintf("%s: %s (%s, such as %s)", c.Reason, c.Reason.Explain(), text.Count(c.Samples, "sample"), metricOf(c.Example))
@@ -197,6 +199,7 @@ func (r *comparison) printReasons(indent string, reasons verify.Reasons) {
 	}
 }
 
+// metricOf returns the metric name of a series that is written like {__name__="up", job="a"}.
 func metricOf(series string) string {
 	_, rest, _ := strings.Cut(series, `__name__="`)
 	name, _, _ := strings.Cut(rest, `"`)
@@ -211,7 +214,9 @@ func shortSeries(f verify.Finding) string {
 	return fmt.Sprintf("%s{job=%q}", metricOf(f.Example), f.Jobs[0])
 }
 
-// printAdvice ends the output with what the findings mean, and what to do.
+// printAdvice ends the output of verify or refill. It says that the storage is complete, or else explains each kind of
+// difference that was found, and what to do about it. refill is the command that would send the missing samples, or
+// empty if none is to be suggested.
 func (r *comparison) printAdvice(report *verify.Report, refill string) {
 	if report.Result == verify.Complete {
 		fmt.Fprintln(r.out, r.out.colorize(green, "The storage is complete.")+" "+r.describeCoverage(report))
@@ -319,7 +324,8 @@ func (c *invocation) refillCommandFor(report *verify.Report) string {
 	return strings.Join(words, " ")
 }
 
-// withoutSecrets is config.RedactURL for an address that may lack its scheme.
+// withoutSecrets returns address with its credentials masked, for a command that is printed. It adds http:// if the
+// address has no scheme.
 func withoutSecrets(address string) string {
 	if !strings.Contains(address, "://") {
 		address = "http://" + address

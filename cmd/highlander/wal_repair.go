@@ -58,6 +58,7 @@ func acknowledgeLoss(c *invocation) error {
 	return c.out.printDone(loss, "Acknowledged that samples are missing %s.", loss.Period())
 }
 
+// repairWAL runs `wal repair`, which rebuilds the damaged data directory of a stopped node from all that can be read.
 func repairWAL(c *invocation) error {
 	cfg, err := c.configOfRepair()
 	if err != nil {
@@ -87,6 +88,8 @@ func (c *invocation) configOfRepair() (cfg config.Config, err error) {
 	return cfg, err
 }
 
+// printRepair prints what `wal repair` has saved and lost, and what each destination has yet to receive. A batch is a
+// log entry with samples. After an interrupted repair was completed (Resumed), the counts of entries are unknown.
 func printRepair(out *printer, r *api.Repair) {
 	if r.Resumed {
 		fmt.Fprintln(out, "Completed the repair that was interrupted.")
