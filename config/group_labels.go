@@ -11,6 +11,7 @@ import (
 // occur in a name.
 const groupSeparator = "\xff"
 
+// groupLabels returns the names of the labels that identify a series' HA pair. p.Group has them joined in one string.
 func (p LabelPair) groupLabels() []string { return strings.Split(p.Group, groupSeparator) }
 
 // MarshalYAML writes several group labels as a list.

@@ -40,7 +40,8 @@ func (o OldName) Warning(used, successor string) string {
 
 // currentName returns the current name of the key k, whose full path is path, so that files of release 0.1.0 still
 // load. It records a warning for an old name, and an error if the file sets both names of one setting. If skip is true,
-// the value must not be decoded: it is such a duplicate, or the setting has no effect any more.
+// the value must not be decoded: it is such a duplicate, or the setting has no effect any more. d.spelled remembers
+// under which name each renamed setting was seen, and d.bounded collects the warnings.
 func (d *decoder) currentName(k *yaml.Node, path string) (name string, skip bool) {
 	if path == "handover" {
 		return "standby", false

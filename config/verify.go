@@ -54,8 +54,8 @@ func validateVerify(c *checker) {
 	}
 }
 
-// validateUnattended checks that the section has everything that an automatic run needs, because no operator can add
-// flags to it.
+// validateUnattended checks that the configuration names the servers and the storage for an automatic run of verify or
+// refill, because no operator can add flags to it. key is the setting that turns such runs on, and gets the errors.
 func (c *checker) validateUnattended(key string) {
 	hasOwnURL := slices.ContainsFunc(c.RemoteWrite, func(r RemoteWrite) bool { return r.storageVerify().QueryURL != "" })
 	if len(c.Verify.Prometheus) == 0 || c.Verify.QueryURL == "" && !hasOwnURL {
@@ -66,8 +66,9 @@ func (c *checker) validateUnattended(key string) {
 	}
 }
 
-// validateShownURL checks a URL that the commands read from the node. The node never reveals secrets, so the URL must
-// not contain credentials.
+// validateShownURL checks a URL that the commands verify and refill read from the running node's configuration. The
+// node masks secrets when it shows its configuration, so a URL with credentials would be useless to them. The error
+// points to fileKey, the key for a file with the credentials.
 func (c *checker) validateShownURL(key, raw, example, fileKey string) {
 	if !strings.Contains(raw, "://") {
 		raw = "http://" + raw

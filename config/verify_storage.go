@@ -46,10 +46,13 @@ func (c *Config) topLevelDestination() string {
 	return c.Verify.Destination
 }
 
+// storage returns those keys of the top-level section verify that say how to query one storage. An entry of
+// remote_write can have the same keys in a section of its own.
 func (v *Verify) storage() StorageVerify {
 	return StorageVerify{QueryURL: v.QueryURL, QueryHTTPConfig: v.QueryHTTPConfig, Tenant: v.Tenant, Ignore: v.Ignore}
 }
 
+// storageVerify returns the destination's own section verify, which says how to query its storage, or the zero value.
 func (r *RemoteWrite) storageVerify() StorageVerify {
 	if r.Verify == nil {
 		return StorageVerify{}
@@ -81,11 +84,13 @@ func unlessEmpty(value string) []string {
 	return []string{value}
 }
 
+// isSet reports whether any key of this verify section has a value.
 func (s StorageVerify) isSet() bool {
 	return slices.ContainsFunc(s.keys(), func(k storageKey) bool { return len(k.values) > 0 })
 }
 
-// validateStorageVerify checks the values of a section. The names of its keys begin with prefix.
+// validateStorageVerify checks the query URL and the ignored selectors of a verify section, at the top level or in an
+// entry of remote_write. prefix is the path of the section, for errors.
 func (c *checker) validateStorageVerify(prefix string, s StorageVerify) {
 	if s.QueryURL != "" {
 		c.validateShownURL(prefix+"query_url", s.QueryURL, "http://lts:8428", prefix+"query_http_config")
@@ -97,7 +102,9 @@ func (c *checker) validateStorageVerify(prefix string, s StorageVerify) {
 	}
 }
 
-// validateDestinationSections checks the section verify of each destination, and that the top-level keys agree with it.
+// validateDestinationSections checks the section verify in each entry of remote_write. The top-level section verify has
+// the same keys, and they apply to one of the destinations. For that destination, a key that is set in both places must
+// have the same value.
 func (c *checker) validateDestinationSections() {
 	top := c.Verify.storage().keys()
 	for i := range c.RemoteWrite {
@@ -120,7 +127,9 @@ func (c *checker) validateDestinationSections() {
 	}
 }
 
-// validateTopLevelOwner rejects top-level keys that would apply to no destination, once destinations have sections of their own.
+// validateTopLevelOwner rejects verify.query_url and the other top-level keys about one storage if it is unclear which
+// destination they belong to: there are several, and verify.destination names none. It does so only if some entry of
+// remote_write has a section verify of its own.
 func (c *checker) validateTopLevelOwner() {
 	i := slices.IndexFunc(c.RemoteWrite, func(r RemoteWrite) bool { return r.storageVerify().isSet() })
 	if i < 0 || c.topLevelDestination() != "" {

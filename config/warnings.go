@@ -71,8 +71,9 @@ func warnOfSameStorage(c *checker) {
 	}
 }
 
-// warnOfRulesOnReplicaLabels finds relabelling rules that read a label which highlander has already removed. A rule that
-// kept one server of a pair then drops every sample.
+// warnOfRulesOnReplicaLabels finds relabelling rules that read a replica label, the label that tells the servers of an
+// HA pair apart. highlander removes it before relabelling, so a rule that kept one server of a pair drops every sample.
+// A label that an earlier rule has set again is not reported.
 func warnOfRulesOnReplicaLabels(c *checker) {
 	for i, r := range c.RemoteWrite {
 		removed := map[string]bool{}

@@ -54,7 +54,8 @@ func AdminSocket(dir string) string { return api.AdminSocket(dir) }
 // DurationText writes a duration in the largest unit that is precise enough: 350ms, 12s, 5m, 3h, 2d.
 func DurationText(d time.Duration) string { return text.Duration(d) }
 
-// SecondsText is DurationText for a number of seconds, which may be too large for a time.Duration.
+// SecondsText writes a number of seconds in the largest unit that is precise enough: 12s, 5m, 3h. The number may be too
+// large for a time.Duration.
 func SecondsText(seconds float64) string { return text.Seconds(seconds) }
 
 // SizeText writes a size in binary units: 3MiB, 1.5GiB.

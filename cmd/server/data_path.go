@@ -16,7 +16,9 @@ type DataPath struct {
 	Destinations []egress.Destination
 }
 
-// NewDataPath returns the settings of a node with a configuration.
+// NewDataPath returns the settings that a node with this configuration gives to ingest, the state machine and egress,
+// for programs such as the simulator that run them without a cluster. Margin is how much of the recent log is kept for
+// a switch between the servers of an HA pair.
 func NewDataPath(c *config.Config) DataPath {
 	return DataPath{Ingest: ingestOptions(c), Margin: logMargin(c), Destinations: egressDestinations(c)}
 }

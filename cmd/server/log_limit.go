@@ -14,9 +14,12 @@ const (
 	limitStep = 64
 )
 
-// chooseLimit returns the storage settings that determine the log's limit after a reload, and that limit. The keys that
-// a reload cannot change keep their values from startup. The limit in force stays if its settings are unchanged, or if
-// the new limit would hold fewer than segmentsMin segments of the size that was chosen at startup.
+// chooseLimit decides the size limit of the write-ahead log after a reload to the storage settings next. wanted has the
+// settings from which limit was computed; r.wanted has those of the limit in force. The keys that a reload cannot
+// change keep their values from startup.
+//
+// The limit in force stays if its settings are unchanged, or if the new limit would hold fewer than segmentsMin segment
+// files. The log frees space only in whole segments, and their size changes only with a restart.
 func (r *reloader) chooseLimit(next config.Storage) (wanted config.Storage, limit config.Bytes, err error) {
 	started := r.options.Config.Storage
 	next.Path = started.Path
@@ -53,8 +56,8 @@ func (r *reloader) raiseLimitIfDiskGrew() {
 	r.logger.Info("the disk has more space, so the log's size limit was raised", "max_bytes", int64(limit))
 }
 
-// applyConfig makes running the configuration in force, and passes on the log's size limit and the margin that it keeps
-// for switchovers.
+// applyConfig makes running the configuration in force. It passes on the log's size limit, and the margin: how much of
+// the recent log is kept for a switch between the servers of an HA pair.
 func (r *reloader) applyConfig(running *config.Config) {
 	r.config.Store(running)
 	r.storage.SetMaxBytes(int64(running.Storage.MaxBytes))

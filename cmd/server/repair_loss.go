@@ -9,9 +9,10 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// listRepairLoss keeps the list of gaps in sync with the loss file, in which `wal repair` records the samples that it
-// could not save. A repair below feature level 5, which has no list of gaps, could not add the gap itself, and `wal
-// acknowledge` only removes the file. It returns once there is no such file and nothing is left to acknowledge.
+// listRepairLoss keeps the cluster's list of gaps (periods of missing samples) in sync with the loss file, in which
+// `wal repair` records the samples that it could not save. Two cases need that: a repair below feature level 5, which
+// has no such list, could not add the gap itself, and `wal acknowledge` only removes the file. It checks periodically,
+// and returns once there is no such file and no gap is left to acknowledge.
 func (s *Server) listRepairLoss(ctx context.Context) error {
 	for range loop.Ticks(ctx, upkeepInterval) {
 		loss, err := datadir.ReadLoss(s.Config().Storage.Path)
@@ -34,9 +35,10 @@ func (s *Server) listRepairLoss(ctx context.Context) error {
 	return nil
 }
 
-// lossCommand returns the command that brings the list of gaps in sync with a node's loss file, or nil if none is
-// needed. While the file records a loss, the command adds its gap unless that is listed. Once `wal acknowledge` has
-// removed the file, the command acknowledges the node's gap.
+// lossCommand returns the command that brings the list of gaps (periods of missing samples) in sync with a node's loss
+// file, or nil if none is needed. `wal repair` records in that file what it could not save. While the file records a
+// loss, the command adds its gap unless that is listed. Once `wal acknowledge` has removed the file, the command
+// acknowledges the node's gap; the Source of such a gap is the repaired node.
 func lossCommand(loss datadir.Loss, node string, listed []fsm.GapRecord) *fsm.GapOp {
 	if loss.Entries > 0 {
 		gap := loss.Gap(node)

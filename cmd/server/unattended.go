@@ -13,7 +13,9 @@ func (o *Options) child() unattended.Child {
 	return unattended.Child{Binary: o.Binary, Socket: AdminSocket(o.Config.Storage.Path)}
 }
 
-// runner returns the part that runs verify and refill while this node leads.
+// runner returns the part that runs two commands automatically while this node leads: verify, which compares a storage
+// with the Prometheus servers, and refill, which restores missing samples from them. The Commit functions store the
+// progress of refills in the replicated state, so that the next leader can continue.
 func (s *Server) runner() *unattended.Runner {
 	return &unattended.Runner{
 		Facts: s.reporter.Unattended, Command: s.options.child().Run, Config: s.Config, Proofs: s.proofs(), Logger: s.logger,
