@@ -157,7 +157,7 @@ func TestSkip(t *testing.T) {
 			says string // the error
 			want string // cursor, and samples in the backlog
 		}{
-			{"nobody", 0, "there are: lts", "1 40"}, {"lts", 1 << 40, "ends at", "1 40"}, {"lts", 6, "", "6 30"}, {"lts", 3, "is at 6 already", "6 30"}, {"lts", 0, "", "21 0"},
+			{"nobody", 0, "there are: lts", "1 40"}, {"lts", 1 << 40, "ends at", "1 40"}, {"lts", 6, "", "6 30"}, {"lts", 3, "is already at 6", "6 30"}, {"lts", 0, "", "21 0"},
 		} {
 			err := e.Skip(t.Context(), step.name, step.to)
 			if d := c.destination("lts"); fmt.Sprint(d.Cursor, d.Backlog.Samples) != step.want || !d.Balanced() || err != nil != (step.says != "") || err != nil && !strings.Contains(err.Error(), step.says) {
