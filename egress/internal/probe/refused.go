@@ -75,8 +75,10 @@ type churn struct {
 	until         time.Duration // relative to Refused.begin: when the run ends, unless another batch follows
 }
 
-// addSearch records that the search in the batch at a log index has taken steps so far. Parts of one batch report a
-// running total, so only their maximum counts. The count starts again if the last search was churnMemory ago.
+// addSearch records how much effort (steps) the search for a job's refused series in the batch at a log index has taken
+// so far. If the total over consecutive batches grows large, the job keeps producing new bad series, and is no longer
+// searched; see churns. The requests into which one batch is divided report a running total, so only their maximum
+// counts. The count starts again if the last search was churnMemory ago.
 func (c *churn) addSearch(index uint64, steps int, now time.Duration) {
 	if now >= c.until {
 		*c = churn{}

@@ -259,7 +259,9 @@ func afterFailure(s State, f Facts, a client.Answer) Verdict {
 // mustShrink reports whether a failed request should be halved, because its size may be the cause. Size limits also
 // show up as a 429, a timeout, a 5xx or a broken connection. A large request is halved immediately after a timeout or a
 // slow 5xx, and after a 429 once waiting has not helped. Other failures must first recur more than FailuresUntilChange
-// times.
+// times: for this request (s.Failures) or, unless the connection broke, for all requests in a row (f.InRow).
+//
+// f.MayPassLater means that waiting may be enough for a 429. The request is then halved only now and then.
 func mustShrink(s State, f Facts, a client.Answer) bool {
 	switch samples := f.Request.Samples; {
 	case a.Outcome == client.Limited:

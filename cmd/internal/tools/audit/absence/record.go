@@ -54,8 +54,9 @@ func (l loss) firstScrapes() compare.Period {
 	return compare.Period{From: l.timestamps().To, To: l.firstScrapesAfterRestart().To}
 }
 
-// firstScrapesAfterRestart returns the period just after the gap in which every series that resumes has a timestamp,
-// even if its server has restarted and sends nothing older.
+// firstScrapesAfterRestart returns where to look for a series to learn whether it has resumed after the gap. A server
+// that has restarted skips samples with timestamps from before its start, so the period begins at the end of the gap.
+// It is long enough for one sample of each series; l.step is the longest distance between two samples.
 func (l loss) firstScrapesAfterRestart() compare.Period {
 	return compare.Period{From: l.gap.To, To: l.gap.To + raggedEdge(l.step) + l.step}
 }

@@ -170,8 +170,10 @@ func (c *comparison) count(x *series) {
 // report adds a sample to the findings, unless it is in the margin.
 func (c *comparison) report(kind Kind, v *version, t int64) { c.reportWithReason(kind, "", v, t) }
 
-// reportWithReason adds the sample of v at t to the findings, unless it is in the margin. It flags the findings that
-// one view cannot settle, for the caller to check further: see Finding.IsDoubtful and Finding.IsOfUnread.
+// reportWithReason adds the sample of v at t to the findings, unless it is in the margin. Two kinds of finding are
+// flagged, because the caller needs more data than this view has to decide about them. IsDoubtful marks a missing
+// sample that series outside the view could rule out sending. IsOfUnread marks a standby's buckets that are missing
+// from the stored scrapes of a server that is not read: that server may have named them differently, or they were lost.
 func (c *comparison) reportWithReason(kind Kind, reason Reason, v *version, t int64) {
 	if c.view.Period.Has(t) {
 		c.result.addFinding(Finding{
