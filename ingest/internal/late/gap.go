@@ -112,6 +112,9 @@ func (c *Closer) EndSurvey() {
 		if !s.is(holes.Up) {
 			s.target = c.findTarget(s)
 		}
+		if s.target != nil && s.wasLive {
+			s.target.lastLogged = max(s.target.lastLogged, s.before.time)
+		}
 		if s.is(holes.Bucket) {
 			c.addBucket(s)
 		}

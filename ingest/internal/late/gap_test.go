@@ -111,7 +111,17 @@ func TestWhatClosesAGap(t *testing.T) {
 		{
 			"a part of a scrape is in the log",
 			slices.Concat(up, edges("m", 0, 0), []run{runOf("m", 110, 0)}),
-			[]run{upOfStandby, runOf("m", 103, 0, 0, 0, 0, 0)}, "up[123 133 143] m[123 133 143]",
+			[]run{upOfStandby, runOf("m", 103, 0, 0, 0, 0, 0)}, "up[113 123 133 143] m[123 133 143]",
+		},
+		{
+			"a part of a scrape is in the log, and the standby's scrape of that round has failed",
+			slices.Concat(up, edges("m", 0, 0), []run{runOf("m", 110, 0)}),
+			[]run{runOf("up", 103, 1, 0, 1, 1, 1), runOf("m", 103, 0, stale, 0, 0, 0)}, "up[123 133 143] m[123 133 143]",
+		},
+		{
+			"a part of a scrape is in the log, and the rest would make a counter decrease",
+			slices.Concat(up, edges("c_total", 100, 150), []run{runOf("up", 110, 1)}),
+			[]run{upOfStandby, runOf("c_total", 103, 89, 99, 109, 119, 129)}, "up[123 133 143] c_total[123 133 143]",
 		},
 		{
 			"series that the log does not continue",

@@ -37,6 +37,9 @@ func (c *Closer) judgeSample(s *series, r wire.Reading, verdicts Verdicts) objec
 		return s.judgeRuleResult(r, c.gap)
 	}
 	why := c.judgeScrape(s, r.Time, verdicts)
+	if why == notInGap && s.lacksLastScrape() {
+		why = c.judgeReplacement(s, r)
+	}
 	histogram := c.histograms[s.histogram]
 	switch {
 	case why != noObjection:
@@ -44,6 +47,25 @@ func (c *Closer) judgeSample(s *series, r wire.Reading, verdicts Verdicts) objec
 	case histogram.hasOtherBuckets:
 		return bucketsDiffer
 	case r.Time < histogram.completeFrom:
+		return shardIsMissing
+	}
+	return noObjection
+}
+
+// lacksLastScrape reports whether the log has only a part of the target's last scrape before the gap, and this series
+// is not in that part. That is usual if the outage began before all shards of the current source had sent the scrape.
+func (s *series) lacksLastScrape() bool {
+	return s.target.hasUp && s.wasLive && s.before.time < s.target.lastLogged
+}
+
+// judgeReplacement judges a standby's sample for a series that lacks the target's last scrape before the gap. The other
+// series of the target do not need the standby's scrape of that round, but this one has a hole there.
+func (c *Closer) judgeReplacement(s *series, r wire.Reading) objection {
+	sc := c.scrapeAt(s.target, r.Time)
+	switch {
+	case sc.hasFailed, r.Kind != wire.Scraped, s.objectionTo(r, c.gap) != noObjection:
+		return notInGap
+	case !s.target.isWhole(sc):
 		return shardIsMissing
 	}
 	return noObjection

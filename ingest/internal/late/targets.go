@@ -29,6 +29,7 @@ type target struct {
 	scrapes      []scrape // in order of time
 	id           uint64   // the hash of its `up`, or its key in withoutUp
 	address, job uint64   // hashes
+	lastLogged   int64    // time of the newest sample that the log has of its series before the gap; 0 if there is none
 	step         int32    // the step of its `up`
 	buckets      int32
 	hasUp        bool
