@@ -3,6 +3,7 @@ package system
 import (
 	"encoding/json"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -72,4 +73,32 @@ func TestOutageGoesOnAcrossARestart(t *testing.T) {
 	r.Storage.Release()
 	waitDestinationIn(t, n, "up")
 	r.Finish()
+}
+
+// The standby was current ten minutes ago, which is the last that the replicated state knows of its samples.
+func TestHealthyPairHasNoProblemAfterAChangeOfLeader(t *testing.T) {
+	r := harness.NewRig(t, 3).Start()
+	earlier := r.Source("b")
+	earlier.Ahead = -10 * time.Minute
+	earlier.Burst(5)
+	current := r.Source("a").Start()
+	current.WaitStandby(1)
+	r.CommandUntilDone("source", "promote", "g", "a")
+	r.WaitCurrent("g", "a")
+	r.Source("b").Start().WaitStandby(20)
+
+	for range 3 {
+		leader := r.Followers()[0]
+		r.MakeLeader(leader)
+		for end := time.Now().Add(3 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+			for _, p := range expect.Value(leader.Status()).Problems {
+				about, _, _ := strings.Cut(p.Kind, "_")
+				isOfPair := slices.Contains([]string{"source", "sources", "standby", "group", "leader"}, about)
+				if isOfPair && p.Kind != "group_gap" { // those ten minutes are really missing
+					t.Fatalf("%s: %s", p.Kind, p.Text)
+				}
+			}
+		}
+	}
+	r.StopSources()
 }
