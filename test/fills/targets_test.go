@@ -47,7 +47,7 @@ func testTargets(t *testing.T, p pace) {
 	r.exporter.set("cloud", func(_ *http.Request, _ string, target int) (string, bool) {
 		return fmt.Sprintf("cloud_bytes %d %d\n", target+1, oldTime.UnixMilli()), true
 	})
-	r.waitProblem("sources_differ", "group shards", "give each its own group")
+	r.waitProblem("sources_differ", "group shards", "its own group, with highlander_group")
 	r.waitProblem("sources_differ", "group db", "label")
 	r.exporter.set("cut", nil)
 	a.discover("discovery", numbers(0, 20))

@@ -61,8 +61,8 @@ func (d *Document) HasReplicatedState() bool {
 }
 
 // Summary answers in one line what an operator asks first: is something wrong, and is anything lost? The line has the
-// number of problems, whether writes are accepted, and the worst that is known about the data. For example: "No
-// problems. Writes are accepted, no gaps since Jan 2."
+// number of problems, whether writes are accepted, and the worst that is known about the data. An example is "No
+// problems. Writes are accepted, no gaps since Jan 2".
 func (d *Document) Summary() string {
 	effects := map[string]bool{}
 	for _, p := range d.Problems {
