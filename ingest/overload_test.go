@@ -165,3 +165,23 @@ func TestSourceIsNotReplacedForLagWhileItsRequestsQueueOnTheLeader(t *testing.T)
 		})
 	}
 }
+
+func TestRequestThatTimesOutDuringItsFillsCausesNoRebuild(t *testing.T) {
+	runFills(t, "", 1, func(c *cluster) {
+		c.collectRounds(15, "1", true)
+		c.expect(204, c.collected("other", "1", true), by("g", "a")) // a misses this round of the target
+		pass(3 * time.Second)
+		c.expect(202, c.collected("t", "1", true), by("g", "b"))
+		pass(7 * time.Second)
+		builds := c.leading().metric("highlander_fill_table_builds_total")
+
+		c.interfere(isFill, func() error { time.Sleep(2 * time.Second); return nil })
+		body := c.collected("t", "1", true)
+		c.leading().post(body, by("g", "a"), givingUpAfter(c, time.Second))
+		c.heal()
+		c.expect(204, body, by("g", "a"))
+		expect.Equal(c, "has filled", c.filled() > 0, true)
+		expect.Equal(c, "samples of up", len(c.loggedSamples()["up/t"]), 17)
+		expect.Equal(c, "builds of the table", c.leading().metric("highlander_fill_table_builds_total"), builds)
+	})
+}

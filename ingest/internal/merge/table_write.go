@@ -62,6 +62,13 @@ func (f *tables) propose(ctx context.Context, w *write) (*obstacle, error) {
 	if ctx.Err() != nil {
 		return nil, commit.ErrLate
 	}
+	if _, hasDeadline := ctx.Deadline(); hasDeadline {
+		// A request that has queued for the lock may have little time left. If it gave up after the table has admitted
+		// it, the table would have to be rebuilt, and all other requests would wait even longer.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), commit.Timeout)
+		defer cancel()
+	}
 	if err := f.admit(ctx, g, w, body); err != nil {
 		g.isBroken.Store(true)
 		return nil, err
