@@ -117,6 +117,8 @@ func TestChartEqualsTheManifests(t *testing.T) {
 		container.Env = append(container.Env, core.EnvVar{Name: "HIGHLANDER_CLUSTER_TLS_" + strings.ToUpper(key), Value: config.Cluster.TLS[key]})
 	}
 	got.set.Spec.Template.Annotations = nil
+	// The chart has the longer grace period only if cluster.election_timeout is set, so that an upgrade restarts no pod.
+	want.set.Spec.Template.Spec.TerminationGracePeriodSeconds = new(int64(30))
 	plain := strings.NewReplacer(`"app.kubernetes.io/instance":"highlander",`, "", `,"scheme":"HTTP"`, "", want.config.Name, "highlander")
 	specs := func(m *manifests) string {
 		return plain.Replace(fmt.Sprintf("%s\n%s\n%s\n%s\n%s", toJSON(m.set.Spec), toJSON(m.web.Spec), toJSON(m.nodes.Spec),
