@@ -45,7 +45,6 @@ type Tracker struct {
 
 	mu          sync.Mutex    // mu guards all fields below, all groups and all sources
 	allRejected time.Time     // when all requests were last rejected; zero: that never happened
-	heldBackAt  time.Time     // see NoteHeldBack
 	accepting   time.Duration // for how long this leader has accepted requests, all such times together
 	groups      map[fsm.GroupID]*group
 	tenants     map[string]*tenant
@@ -85,6 +84,8 @@ type group struct {
 
 	longest      time.Duration // the longest known interval of the sources; valid if longestKnown
 	longestKnown bool
+
+	heldBackAt time.Time // see Tracker.NoteHeldBack
 }
 
 // New returns the Tracker for a node that was just elected. latest is the latest arrival time of a standby's request at earlier leaders.
