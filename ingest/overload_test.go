@@ -131,39 +131,45 @@ func TestSlowBackfillIsReported(t *testing.T) {
 // The log takes a second for each request, and a's samples advance at half speed. With several shards, they queue on the
 // leader. With one shard, the leader is not what holds a back.
 func TestSourceIsNotReplacedForLagWhileItsRequestsQueueOnTheLeader(t *testing.T) {
-	for shards, isReplaced := range map[int]bool{1: true, 3: false} {
-		runFills(t, fmt.Sprint(shards, " shards"), 1, func(c *cluster) {
-			send := func(source string, shard int, at time.Time) {
-				c.leading().post(bodyV1(c, series(at, "__name__", fmt.Sprint("m", shard))), by("g", source))
-			}
-			for range 30 {
+	shardsOf := map[string]int{"one": 1, "three": 3}
+	runFills(t, "", 1, func(c *cluster) {
+		forEachShard := func(do func(send func(source string, at time.Time))) {
+			for group, shards := range shardsOf {
 				for shard := range shards {
-					send("a", shard, c.now())
-					send("b", shard, c.now())
+					do(func(source string, at time.Time) {
+						c.leading().post(bodyV1(c, series(at, "__name__", fmt.Sprint("m", shard))), by(group, source))
+					})
 				}
-				pass(time.Second)
 			}
-			c.interfere(isBatchOf("g"), func() error { time.Sleep(time.Second); return nil })
-			start := c.now()
-			isRunning := func() bool { return c.now().Sub(start) < 4*time.Minute }
-			var senders sync.WaitGroup
-			for shard := range shards {
-				senders.Go(func() {
-					for ; isRunning(); time.Sleep(scrapeTick) {
-						send("a", shard, start.Add(c.now().Sub(start)/2))
-					}
-				})
-				senders.Go(func() {
-					for ; isRunning(); time.Sleep(time.Second) {
-						send("b", shard, c.now())
-					}
-				})
-			}
-			senders.Wait()
-			c.heal()
-			expect.Equal(c, "has switched over", c.group("g").Epoch > 1, isReplaced)
+		}
+		for range 30 {
+			forEachShard(func(send func(string, time.Time)) {
+				send("a", c.now())
+				send("b", c.now())
+			})
+			pass(time.Second)
+		}
+		c.interfere(isBatchOf("one", "three"), func() error { time.Sleep(time.Second); return nil })
+		start := c.now()
+		isRunning := func() bool { return c.now().Sub(start) < 4*time.Minute }
+		var senders sync.WaitGroup
+		forEachShard(func(send func(string, time.Time)) {
+			senders.Go(func() {
+				for ; isRunning(); time.Sleep(scrapeTick) {
+					send("a", start.Add(c.now().Sub(start)/2))
+				}
+			})
+			senders.Go(func() {
+				for ; isRunning(); time.Sleep(time.Second) {
+					send("b", c.now())
+				}
+			})
 		})
-	}
+		senders.Wait()
+		c.heal()
+		expect.Equal(c, "the group with one shard has switched over", c.group("one").Epoch > 1, true)
+		expect.Equal(c, "the group with three shards has switched over", c.group("three").Epoch > 1, false)
+	})
 }
 
 func TestRequestThatTimesOutDuringItsFillsCausesNoRebuild(t *testing.T) {
