@@ -283,3 +283,27 @@ func TestLastingShareOfWithheldSamplesNamesItsMetric(t *testing.T) {
 		expect.Equal(s, "in and out", [2]uint64{in, out}, [2]uint64{2*all + 3*left, 2 * all})
 	})
 }
+
+// The standby's service discovery is stuck, so it scrapes only pods that no longer exist.
+func TestReplicaWithoutACommonTargetStaysOneAfterAFailedWrite(t *testing.T) {
+	runFills(t, "", 1, func(c *cluster) {
+		a, b := c.newScrapers()
+		c.scrape(2*time.Minute, a, b)
+		for i := range a.targets {
+			a.targets[i].unknown = true
+		}
+		a.targets = append(a.targets, c.newScraper("a", a.interval, 8, 1).targets...)
+		c.scrape(20*time.Second, a, b)
+		for i := range b.targets {
+			b.targets[i].fails = true
+		}
+		c.scrape(8*time.Minute, a, b)
+
+		builds := c.leading().metric("highlander_fill_table_builds_total")
+		c.once(1, func() error { return errLost })
+		c.scrape(5*time.Minute, a, b)
+		expect.Equal(c, "builds of the table", c.leading().metric("highlander_fill_table_builds_total"), builds+1)
+		c.current("g", "a")
+		expect.Equal(c, "stored failures", c.storedFailures(), 0)
+	})
+}

@@ -2,6 +2,7 @@ package fill
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/highlander-io/highlander/ingest/holes"
 )
@@ -46,6 +47,34 @@ func (ss *sourceList) SetHadReplicas(had bool) { ss.hadReplicas = had }
 
 // HasReplicas reports whether the table has found two sources to be replicas, and not addresses of one server.
 func (ss *sourceList) HasReplicas() bool { return ss.replicaSets < len(ss.sources) && !ss.hasAddresses }
+
+// Replicas returns the names of the current source and of its replicas. It leaves out unnamed sources, which may be
+// addresses of one server.
+func (ss *sourceList) Replicas() (names []string) {
+	for i, s := range ss.sources {
+		if ss.current != 0 && ss.isReplica(sourceID(i+1)) && !s.isUnnamed {
+			names = append(names, s.name)
+		}
+	}
+	return names
+}
+
+// InheritReplicas takes the result of Replicas from the table that this one replaces. A new table sees only the last
+// minutes, in which two replicas may have shared no target, for example because one's service discovery is stuck.
+func (ss *sourceList) InheritReplicas(names []string) {
+	ss.inherited = names
+	for i := range ss.sources {
+		ss.joinIfInherited(sourceID(i + 1))
+	}
+}
+
+// joinIfInherited marks a source as a replica of the other sources that InheritReplicas has named, if it is one of them.
+func (ss *sourceList) joinIfInherited(id sourceID) {
+	isInherited := func(s source) bool { return slices.Contains(ss.inherited, s.name) }
+	if isInherited(*ss.source(id)) {
+		ss.join(sourceID(slices.IndexFunc(ss.sources, isInherited)+1), id)
+	}
+}
 
 // usualRound returns the source's shortest scrape interval in milliseconds, or 30 s if that is not known yet.
 func (s *source) usualRound() int64 { return cmp.Or(s.round, holes.PresumedInterval/2) }

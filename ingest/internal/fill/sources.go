@@ -45,6 +45,8 @@ type sourceList struct {
 	hasAddresses                bool // some source is the current one under another address
 	hadReplicas                 bool // see SetHadReplicas
 	needsRereading              bool
+
+	inherited []string // see InheritReplicas
 }
 
 func (ss *sourceList) source(id sourceID) *source { return &ss.sources[id-1] }
@@ -64,6 +66,7 @@ func (ss *sourceList) sourceID(name string) sourceID {
 		name: name, replicaSet: ss.newReplicaSet(), isUnnamed: IsUnnamed(name),
 		first: forever, heard: forever, newest: never, buffered: never, newestUp: never, resumed: never, overlapped: never,
 	})
+	ss.joinIfInherited(id)
 	return id
 }
 

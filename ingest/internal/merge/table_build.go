@@ -160,6 +160,7 @@ func (f *tables) install(g *groupTable, b *tableBuild) (isFirst bool) {
 	}
 	g.table = b.Table
 	f.configure(g.id, g.table)
+	g.table.InheritReplicas(g.inherited)
 	g.current = b.Current
 	g.epoch = b.Epoch
 	g.built = nil

@@ -74,6 +74,7 @@ type groupTable struct {
 	switchedAt time.Time
 	read       map[string]readPosition // by standby
 	postponed  []*fill.Own             // see restorePostponed
+	inherited  []string                // the replicas that the previous table knew
 	clocks     []clockReading
 	clockJumps int // tracker.GroupClock.Jumps when the table was built
 	catchUps   catchUpBudget
@@ -255,6 +256,7 @@ func (f *tables) tryTable(ctx context.Context, g *groupTable) (*obstacle, error)
 	if isBroken := g.isBroken.Swap(false); g.table != nil && (isBroken || f.mayHaveLostBatch(g)) {
 		g.unknownOutcome.Store(nil)
 		g.postponed = g.table.Postponed()
+		g.inherited = g.table.Replicas()
 		g.dropTable()
 		f.mu.Lock()
 		f.requestBuild(g)
