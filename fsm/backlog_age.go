@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// OldestBacklog returns how far the slowest delivery cursor is behind, in entries and in time. The cursors of replays,
-// which send delivered entries again, do not count. age is the time between the oldest undelivered batch and the newest
-// batch. It comes from the marks, which record the time of about one batch per second for the last MarginMax. So it may
-// be up to a second too short, and is capped at about MarginMax.
+// OldestBacklog returns how far the slowest destination is behind, in log entries and in time. Replays, which send
+// delivered entries again, do not count. age is the time between the oldest undelivered batch and the newest batch. The
+// state records the time of only about one batch per second (marks), and only for the last MarginMax. So age may be up
+// to a second too short, and is capped at about MarginMax.
 func (f *FSM) OldestBacklog() (entries uint64, age time.Duration) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

@@ -27,8 +27,8 @@ func (o *ClockOp) encodeOrDecode(c *codec) {
 	c.ints(&o.Time)
 }
 
-// applyTo lowers the times of one group, or else those of the log, to o.Time. This undoes the effects of a clock that
-// was ahead for a while.
+// applyTo undoes the effects of a clock that was ahead for a while, by capping stored times at o.Time. It caps the
+// times of o.Group or, if that is nil, the times by which log entries expire.
 func (o *ClockOp) applyTo(s *state, _ uint64) error {
 	switch {
 	case s.featureLevel < Level3:
@@ -43,11 +43,12 @@ func (o *ClockOp) applyTo(s *state, _ uint64) error {
 	return nil
 }
 
-// setClockBack caps all times of a group at to. Otherwise the times from a clock that was ahead would make correct
-// samples look old until real time has caught up. It also abandons a switchover in progress whose boundary, the newest
-// sample of the former source, is far beyond to. NewestAccepted and NewestFilled are the group's newest stored sample
-// times, from the current source and from standbys. Since is when the current source took over, and touched is the
-// group's last activity.
+// setClockBack caps a group's times at to, after a clock was ahead. Otherwise correct samples would look old until real
+// time has caught up. The times are: the newest stored sample from the current source and from standbys, the last
+// switchover (Since), the last activity (touched), and each source's newest sample.
+//
+// It also abandons a switchover in progress if the former source's newest sample (Boundary) is far beyond to. The new
+// source's samples would all be dropped as already stored.
 func (m *groups) setClockBack(g *Group, to int64) {
 	for _, at := range []*int64{&g.NewestAccepted, &g.NewestFilled, &g.Since, &g.touched} {
 		*at = min(*at, to)
@@ -61,9 +62,9 @@ func (m *groups) setClockBack(g *Group, to int64) {
 	}
 }
 
-// setLogClockBack caps at to the times by which log entries age: the log's clock (the latest time of any batch), and
-// the recorded times of entries. That only makes entries look younger, so none expires sooner. A hold, which keeps
-// refused samples in the log, is capped at the expiry that it would get if it began at to.
+// setLogClockBack caps the recorded times of log entries, and each group's last activity, at to. It is used after a
+// clock was ahead. Entries then only look younger, so none expires sooner. Refused samples that are kept for a replay
+// (holds) expire no later than if they had been refused at to.
 func (s *state) setLogClockBack(to int64) {
 	s.changeLogTimes(func(at int64) int64 { return min(at, to) })
 	latest := to + max(HoldFor.Milliseconds(), s.retained.Duration)
@@ -73,10 +74,10 @@ func (s *state) setLogClockBack(to int64) {
 	}
 }
 
-// followClockJump is called with the time of each batch, to. If that is more than ClockJumpMax ahead of the log's clock
-// (the latest time of any earlier batch), a clock may be wrong, and should not expire the whole log. So the recorded
-// times of entries and the expiry of holds move forward too, and they age by only ClockJumpMax. The margin is the
-// recent part of the log that is kept for switchovers.
+// followClockJump keeps a clock that jumps ahead from expiring the whole log. to is the time of a new batch, and
+// s.marks.clock is the latest time of any earlier one. If they are more than ClockJumpMax apart, the recorded times of
+// entries move forward too, so that the entries age by only ClockJumpMax. So does the expiry of refused samples that
+// are kept for a replay (holds). s.marks.list has the times of the margin, the recent entries that a switchover needs.
 func (s *state) followClockJump(to int64) {
 	jump := to - s.marks.clock - ClockJumpMax.Milliseconds()
 	if s.featureLevel < Level3 || len(s.marks.list) == 0 || to <= s.marks.clock || jump <= 0 {

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// DestinationAttempts is GapAttempts for one destination. As a command it replaces the last one of that gap and
-// destination. It may be applied twice, and needs Level9.
+// DestinationAttempts is the progress of the automatic refill of one gap at one destination. As a command it replaces
+// the previous record for that gap and destination. It may be applied twice, and needs Level9.
 type DestinationAttempts struct {
 	Destination string `json:"destination"`
 	GapAttempts
@@ -17,9 +17,9 @@ func (a *DestinationAttempts) encodeOrDecode(c *codec) {
 	a.GapAttempts.encodeOrDecode(c)
 }
 
-// applyTo stores how the automatic refill of a gap at a destination is going, so that the next leader can continue it.
-// It replaces the previous record of that pair, and drops the records of gaps that are no longer listed, which keeps
-// the list bounded.
+// applyTo stores the progress of an automatic refill, which copies a missing period (a gap) from the Prometheus servers
+// to a destination, so that the next leader can continue it. It replaces the previous record for that gap and
+// destination. It also drops the records of gaps that are no longer listed, which keeps the list bounded.
 func (a *DestinationAttempts) applyTo(s *state, _ uint64) error {
 	if s.featureLevel < Level9 {
 		return needsLevel("an unattended refill of several destinations", Level9)
@@ -38,8 +38,8 @@ func (a *DestinationAttempts) applyTo(s *state, _ uint64) error {
 	return nil
 }
 
-// DestinationAttempts returns the progress of the automatic refills at one destination, by the ID of their gap. Records
-// from before feature level 9 name no destination; GapAttempts returns those.
+// DestinationAttempts returns, by gap ID, how far the cluster has come with automatically restoring each missing period
+// (gap) at one destination. It omits records from below feature level 9, which name no destination; see GapAttempts.
 func (f *FSM) DestinationAttempts(destination string) map[uint64]GapAttempts {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

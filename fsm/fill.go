@@ -2,10 +2,10 @@ package fsm
 
 // A fill is a batch with FlagFill: samples of a standby that are stored because the current source has none there.
 
-// verdictOfFill decides whether a fill is accepted. A fill is a batch of a standby's samples that the current source
-// has missed. It is accepted only in the epoch in which the leader chose its samples, that is, if there was no
-// switchover since. A switchover's cutoffs (the newest stored time of each series) would not include the fill, so its
-// samples could be stored twice.
+// verdictOfFill decides whether to accept a fill: a batch of a standby's samples that the current source has missed. It
+// is accepted only if there was no switchover since the leader chose these samples, which an unchanged Epoch shows. A
+// switchover stores the standby's samples that are newer than what the log has. It would not know of this fill, so the
+// same samples could be stored twice.
 func (s *state) verdictOfFill(b *Batch) Verdict {
 	if g := s.groups.find(b.Group); s.featureLevel < Level2 || g.Current == "" || g.Epoch != b.Epoch {
 		return NotCurrent
@@ -13,8 +13,8 @@ func (s *state) verdictOfFill(b *Batch) Verdict {
 	return Accepted
 }
 
-// countFill counts an accepted fill: samples of the standby from that the current source has missed. It does not
-// advance NewestAccepted, which tracks the current source's progress.
+// countFill updates the counters for a fill: a batch b that is taken from a standby, from, because the current source
+// has missed these samples. It does not advance NewestAccepted, which tracks the current source's progress.
 func (g *Group) countFill(from *Source, b *Batch) {
 	from.Filled += b.Counts.Samples()
 	g.NewestFilled = max(g.NewestFilled, b.Counts.MaxTime)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Causes of gaps. That of a destination's gap may also be a reason for which samples are dropped.
+// Causes of gaps. The cause of a destination's gap may also be a reason for which samples are dropped.
 const (
 	CauseAway     = "away"     // highlander had no leader
 	CauseRejected = "rejected" // highlander rejected writes
@@ -44,8 +44,8 @@ func (p *Period) encodeOrDecode(c *codec) { c.ints(&p.From, &p.To) }
 // touches reports whether two periods overlap or share an end.
 func (p Period) touches(o Period) bool { return p.From <= o.To && o.From <= p.To }
 
-// GapRecord is a period that a whole group or a destination lacks. With a Destination, Group says whose samples it
-// lacks; nil means several groups. A gap with neither concerns several groups and destinations.
+// GapRecord is a period that is missing for a whole group or at a destination. With a Destination, Group says whose
+// samples are missing there; nil means several groups. A gap with neither concerns several groups and destinations.
 type GapRecord struct {
 	ID          uint64   `json:"id,omitempty"` // the state numbers the gaps; 0 while a gap is provisional
 	Group       *GroupID `json:"group,omitempty"`
@@ -64,7 +64,7 @@ type GapRecord struct {
 	// Source is the repaired node.
 	Source string `json:"source,omitempty"`
 	Taken  uint64 `json:"taken,omitempty"`
-	// Sealed says that Period has other samples than those of Source by now, so that it takes no late batches.
+	// Sealed means that samples from elsewhere than Source were stored in Period, so it accepts no more late batches.
 	Sealed bool `json:"sealed,omitempty"`
 }
 
@@ -79,8 +79,8 @@ func (g *GapRecord) encodeOrDecode(c *codec) {
 	c.bool(&g.Sealed)
 }
 
-// IsClosed reports whether nothing of the gap is missing any more. It is false for a provisional gap, which has no ID
-// yet.
+// IsClosed reports whether all of the gap's missing samples have been restored. It is false for a gap without an ID,
+// which is still provisional and has no list of missing parts yet.
 func (g *GapRecord) IsClosed() bool { return g.ID != 0 && len(g.Missing) == 0 }
 
 // Reach returns the period, with both ends included, in which a group's gap may be missing samples. From and To are the
@@ -91,17 +91,17 @@ func (g *GapRecord) Reach() Period {
 	return Period{g.From - g.Interval, g.To + max(g.Interval, slowInterval)}
 }
 
-// Reaches reports whether some samples of a period may belong to the gap. That includes samples just outside its edges,
-// see Reach.
+// Reaches reports whether the period samples overlaps the time in which the gap may be missing samples. That time
+// extends a scrape interval or more beyond the gap's ends, because targets are scraped at different moments.
 func (g *GapRecord) Reaches(samples Period) bool { return g.Reach().touches(samples) }
 
-// TakesLate reports whether a source's samples may enter the gap as late batches, which are stored after newer samples
-// of their group. Only a final gap (one with an ID) of a whole group takes them, only from one source, and only until
-// it is sealed because other samples were stored in it. Otherwise the scrapes of two servers would be interleaved.
+// TakesLate reports whether source may still send samples for this gap, although newer samples are already stored (late
+// batches). That requires a final gap (ID is set) of a whole group, into which neither another source nor anything else
+// (Sealed) has written. Otherwise the scrapes of two servers would be interleaved. The gap may already be closed,
+// because a source's remote_write shards send the same period at different times.
 //
-// A late batch names its gap by the period LateBatch.Closes, which must lie in within; the samples themselves lie in
-// Reach. A gap that late batches have closed still takes them, because the source's remote_write shards send the same
-// period at different times.
+// within is the gap without half a scrape interval at each end. The period that a batch claims to cover,
+// LateBatch.Closes, must lie in it.
 func (g *GapRecord) TakesLate(source string) (within Period, takes bool) {
 	isOfGroup := g.ID != 0 && g.Group != nil && g.Destination == ""
 	if !isOfGroup || g.Sealed || g.Source != "" && g.Source != source {
@@ -125,8 +125,9 @@ func (g *GapRecord) subject() gapSubject {
 	return gapSubject{*g.Group, true, g.Destination}
 }
 
-// narrow removes a period that is now stored from g.Missing, and returns the removed parts. A remainder that is too
-// short to count as a gap is removed too. by says what has stored the period, and is one of the ClosedBy constants.
+// narrow removes the period stored, whose samples have now been restored, from the gap's missing parts, and returns
+// what it has removed. A remainder that is too short to count as a gap is removed too. by is the ClosedBy constant for
+// what has restored the samples.
 func (g *GapRecord) narrow(stored Period, by string) (taken []Period) {
 	var left []Period
 	for _, part := range g.Missing {

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// GapAttempts is what unattended refills have made of a gap. As a command it replaces the gap's last one. It may be applied
-// twice, and needs Level7. From Level9 on, the leader writes DestinationAttempts in its place.
+// GapAttempts is the progress of the automatic refill of a gap. As a command it replaces the gap's previous record. It
+// may be applied twice, and needs Level7. From Level9 on, the leader writes DestinationAttempts instead.
 type GapAttempts struct {
 	Gap   uint64 `json:"gap"`
 	Count uint64 `json:"count"` // of the attempts that have ended
@@ -27,8 +27,9 @@ func (a *GapAttempts) encodeOrDecode(c *codec) {
 	c.ints(&a.Time)
 }
 
-// applyTo stores how the automatic refill of a gap is going, so that the next leader can continue it. It replaces the
-// gap's previous record, and drops the records of gaps that are no longer listed, which keeps the list bounded.
+// applyTo stores the progress of an automatic refill, which copies a missing period (a gap) from the Prometheus
+// servers, so that the next leader can continue it. It replaces the gap's previous record. It also drops the records of
+// gaps that are no longer listed, which keeps the list bounded.
 func (a *GapAttempts) applyTo(s *state, _ uint64) error {
 	if s.featureLevel < Level7 {
 		return needsLevel("an unattended refill", Level7)
@@ -42,8 +43,8 @@ func (a *GapAttempts) applyTo(s *state, _ uint64) error {
 	return nil
 }
 
-// GapAttempts returns the progress of automatic refills by the ID of their gap, as recorded below feature level 9.
-// DestinationAttempts returns the later records.
+// GapAttempts returns, by gap ID, how far the cluster has come with automatically restoring each missing period (gap).
+// It has only records from below feature level 9; DestinationAttempts returns the later ones.
 func (f *FSM) GapAttempts() map[uint64]GapAttempts {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

@@ -39,13 +39,14 @@ func (l *gapList) listedIDs() map[uint64]bool {
 	return isListed
 }
 
-// addGap adds a gap, a period of missing samples, to the list of final gaps and gives it an ID. A gap that already has
-// an ID comes from a rebuilt log, and is added without being compared.
+// addGap lists g, a period of missing samples, and gives it an ID. If g already has an ID, it comes from a rebuilt log,
+// and is listed without the search for duplicates.
 //
-// A new gap is first compared with the listed gaps of the same group, destination and cause. A group's gap that is
-// already listed is ignored, because a command may be applied twice. A destination's gap extends one that is within a
-// few scrape intervals and not acknowledged, so that continuous drops make one gap. If a refill has already sent
-// samples to the gap's period, the gap is sealed, so that no standby adds its own samples there.
+// Otherwise g is compared with the listed gaps of the same group, destination and cause. A group's gap that is already
+// listed is ignored, because a command may be applied twice. A destination's gap extends an unacknowledged one within a
+// few scrape intervals, so that continuous drops make one gap.
+//
+// If the refill command has already sent samples for the period, the gap is sealed: no standby may add its own.
 func (s *state) addGap(g GapRecord, now int64) {
 	isRestored := g.ID != 0
 	if !isRestored {
@@ -82,9 +83,9 @@ func (s *state) addGap(g GapRecord, now int64) {
 	}
 }
 
-// makeRoom shortens a full list by one gap. It forgets the first gap if that is older than gapsKeptFor. Otherwise no
-// missing time may be forgotten, so it merges two gaps: the first two of the subject (group and destination) that has
-// the most, or the first two of the list if no subject has two.
+// makeRoom shortens a full list of gaps by one. If the first gap is older than gapsKeptFor, it is forgotten, and
+// l.since, the time from which the list is complete, moves past it. Otherwise two gaps are merged, so that no missing
+// time is forgotten: the first two of the group and destination with the most gaps, or else the first two of the list.
 func (l *gapList) makeRoom(now int64) {
 	if now-l.list[0].Found > gapsKeptFor.Milliseconds() {
 		l.since = max(l.since, l.list[0].To)
@@ -111,9 +112,9 @@ func (l *gapList) makeRoom(now int64) {
 	l.list = slices.Delete(l.list, most.second, most.second+1)
 }
 
-// merge combines the unrelated gap o into g, to make room in a full list. The result reports at least what both did: if
-// their groups or destinations differ, the field is cleared, which means "several". The result is sealed, so it takes
-// no more late batches.
+// merge combines the unrelated gap o into g, to make room in a full list. The result covers all time that either was
+// missing. If their groups or destinations differ, that field is cleared, which means "several". Taken counts the
+// samples that a standby has sent for the gap afterwards; Sealed stops it from sending more.
 func (g *GapRecord) merge(o *GapRecord) {
 	if mine, other := g.subject(), o.subject(); mine.group != other.group || mine.hasGroup != other.hasGroup {
 		g.Group = nil
@@ -130,9 +131,9 @@ func (g *GapRecord) merge(o *GapRecord) {
 	g.absorb(o, 0)
 }
 
-// recordLateSamples finds the group's gap that contains p, and counts in it the samples of a late batch (one that
-// arrives after newer samples). From then on, the gap takes late batches from this source only. It returns false, and
-// changes nothing, if no gap of the group takes that period from that source.
+// recordLateSamples records that source has sent samples for p, a part of one of the group's gaps (missing periods).
+// From then on, only this source may send samples for that gap. Below Level6, p also stops counting as missing. It
+// returns false, and changes nothing, if no gap contains p and accepts samples from this source.
 func (s *state) recordLateSamples(id GroupID, source string, samples uint64, p Period) bool {
 	for i := range slices.Backward(s.gaps.list) {
 		g := &s.gaps.list[i]

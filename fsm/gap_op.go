@@ -89,12 +89,12 @@ func (s *state) acknowledgeGaps(selection *GapRecord) {
 	}
 }
 
-// closeGaps records that stored.Period is no longer missing, by narrowing the gaps of stored's group and destination. A
-// narrowed gap is sealed, so it takes no more late batches (a standby's old samples). From feature level 6 on, it stays
-// unsealed if late batches have narrowed it, because their source may still send the rest.
+// closeGaps records that stored.Period is no longer missing, by removing it from the gaps of stored's group and
+// destination. These gaps are then sealed: no standby may add old samples (late batches) to them. From Level6 on, a gap
+// stays unsealed if late batches have brought the period, because their source may still send the rest.
 //
-// A refill copies samples from the Prometheus servers to one destination only. It also narrows the gaps of the whole
-// group, and the removed parts become new gaps of each other destination, where they are still missing.
+// A refill copies samples from the Prometheus servers to one destination only. If it restores a gap that all
+// destinations share (isOfAll), the restored parts are listed again as gaps of each other destination (passedOn).
 func (s *state) closeGaps(stored *GapRecord, now int64) {
 	selection := GapRecord{Group: stored.Group, Destination: stored.Destination}
 	isByOwnSource := stored.ClosedBy == ClosedByLate && s.featureLevel >= Level6 // which may still bring the rest
@@ -122,8 +122,8 @@ func (s *state) closeGaps(stored *GapRecord, now int64) {
 	}
 }
 
-// listGapsForDestination adds a copy of each gap to the list, as a gap of d. It omits the time before d was added,
-// because d was never meant to receive those samples.
+// listGapsForDestination lists each of gaps as a period that is missing at the destination d. It omits the time before
+// d was added to the cluster (d.Added), because d was never meant to receive those samples.
 func (s *state) listGapsForDestination(gaps []GapRecord, d *Destination, now int64) {
 	isAddedKnown := d.Added != 0 && d.Added <= now // otherwise a clock was wrong
 	for _, g := range gaps {
@@ -138,8 +138,8 @@ func (s *state) listGapsForDestination(gaps []GapRecord, d *Destination, now int
 	}
 }
 
-// GapWatch is what a leader knows of a group's gaps, as far as the next leader needs it. As a command it replaces the
-// group's last one. It may be applied twice, and needs Level5.
+// GapWatch is what the next leader needs in order to continue looking for a group's gaps. As a command it replaces the
+// group's previous record. It may be applied twice, and needs Level5.
 type GapWatch struct {
 	Group    GroupID `json:"group"`
 	Interval int64   `json:"interval"` // the usual interval in milliseconds; 0 for a sender without a rhythm
@@ -210,6 +210,6 @@ func (f *FSM) GapWatch(id GroupID) (w GapWatch, known bool) {
 	return g.watch, g != &noGroup
 }
 
-// SendsUp reports whether a leader has found the group's scrape interval in the metric `up`, which shows that the group
-// has scraping servers. It is false below feature level 5, which does not record this.
+// SendsUp reports whether the group sends the metric `up` at a regular interval, which shows that its sources are
+// servers that scrape. It is false below feature level 5, which does not record this.
 func (g *Group) SendsUp() bool { return g.watch.HasUp }

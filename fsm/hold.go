@@ -50,9 +50,9 @@ func (h *Hold) cutUpTo(index uint64) Hold {
 // isEmpty reports whether the hold keeps no log entry: its range (From, To] is empty.
 func (h Hold) isEmpty() bool { return h.From == h.To }
 
-// Held returns a summary of the holds, the ranges of the log that are kept because the destination has refused samples
-// in them. The result spans all holds that wait for a replay, and has their earliest Until. Holds that the running
-// replay will send are left out.
+// Held sums up the samples that the destination has refused, and that the log keeps for a replay. Each hold is a range
+// of entries with such samples. The result spans these ranges, and has their total of samples and their earliest expiry
+// (Until). Holds that the running replay will send are left out.
 func (d *Destination) Held() (all Hold) {
 	for _, h := range d.Holds {
 		switch {
@@ -67,12 +67,12 @@ func (d *Destination) Held() (all Hold) {
 	return all
 }
 
-// holdRefused adds a hold for the entries that the cursor move c passes, if the destination refused samples in them as
-// too old. The hold keeps the entries in the log, so that an operator can replay them. Holds that begin between the
-// same two retention marks (checkpoints of the log's time and size) are merged, which bounds their number. Before
-// retention has started, the samples are only counted as Unheld.
+// holdRefused keeps the entries that the cursor move c passes in the log, if the destination refused samples in them as
+// too old, so that an operator can replay them. Such a range of entries is a hold. It lasts for HoldFor, or as long as
+// the log retains the entries anyway.
 //
-// A hold lasts for HoldFor, or until the normal retention of its entries ends if that is later.
+// To bound the number of holds, those that begin after the same checkpoint of the log (markOf) are merged. If the log
+// retains no delivered entries yet (r.from is 0), the samples are only counted, in Unheld.
 func (s *state) holdRefused(d *Destination, c *CursorMove) {
 	samples, r := c.heldSamples(), &s.retained
 	if samples == 0 || s.featureLevel < Level2 {
@@ -114,8 +114,8 @@ func foldAgeLimit(dropped map[string]uint64) map[string]uint64 {
 // DroppedAgeLimit. Feature levels below Level2 do not support the latter reason.
 func (c *CursorMove) FoldAgeLimit() { c.Dropped = foldAgeLimit(c.Dropped) }
 
-// expireHolds stops keeping refused samples in the log once their hold has expired, and counts them as Unheld. Holds
-// that the running replay will send do not expire.
+// expireHolds removes the expired holds: ranges of the log that were kept so that refused samples could be replayed.
+// Unheld counts these samples, which can no longer be replayed. Holds that the running replay will send do not expire.
 func (d *Destination) expireHolds(now int64) {
 	for i := range d.Holds {
 		if h := &d.Holds[i]; !h.Replaying && h.Until <= now {
@@ -125,8 +125,8 @@ func (d *Destination) expireHolds(now int64) {
 	d.removeHolds(Hold.isEmpty)
 }
 
-// loseHoldsUpTo trims the holds after the log has stopped retaining the entries up to index. The refused samples in
-// these entries can no longer be replayed, and are counted as Unheld.
+// loseHoldsUpTo removes the entries up to index, which the log no longer retains, from the holds: the ranges that are
+// kept so that refused samples can be replayed. Unheld counts the samples that can thus no longer be replayed.
 func (d *Destination) loseHoldsUpTo(index uint64) {
 	for i := range d.Holds {
 		d.Unheld += d.Holds[i].cutUpTo(index).Samples

@@ -14,9 +14,9 @@ const laneSeparator = "\x00"
 // contain no control characters.
 const ReplayLane = "\x01replay"
 
-// limitOfLane returns the highest index that a lane's cursor may reach. A lane is a part of the delivery with its own
-// cursor. A replay, and a backlog that new samples have overtaken, end at a fixed index. The lane of a tenant or group
-// trails the destination's main cursor.
+// limitOfLane returns the highest log index that the cursor with this key may reach. A lane is a cursor besides the
+// destination's main one. The cursor of a replay, or of a backlog that was postponed to send new samples first
+// (overtaken), stops at a fixed index. The cursor of a tenant or group must not pass the main cursor.
 func (d *Destination) limitOfLane(key string) uint64 {
 	if key == ReplayLane {
 		return d.Replay.To
@@ -36,7 +36,7 @@ func lanesMax(featureLevel uint64) int {
 }
 
 // countLanes returns how many tenants and groups have a cursor of their own, for the limit of lanesMax. Despite its
-// name, d.Tenants also has other cursors, such as that of a replay.
+// name, d.Tenants also has cursors that serve all groups, such as a replay's. These do not count.
 func (d *Destination) countLanes() (n int) {
 	for key := range d.Tenants {
 		if !CarriesAllGroups(key) {
@@ -46,9 +46,9 @@ func (d *Destination) countLanes() (n int) {
 	return n
 }
 
-// CarriesAllGroups reports whether the lane (a cursor besides the destination's main one) with this key delivers
-// samples of any group, rather than of one tenant or group. That holds for a replay, for late batches, and for a part
-// of the backlog that new samples have overtaken.
+// CarriesAllGroups reports whether the extra cursor with this key in Destination.Tenants delivers samples of any group,
+// rather than of one tenant or group. Three kinds do: a replay's cursor, the cursor for old samples that arrive after
+// newer ones (LateLane), and the cursor for a backlog that was postponed to send new samples first.
 func CarriesAllGroups(key string) bool {
 	return key == ReplayLane || key == LateLane || strings.HasPrefix(key, overtakenPrefix)
 }
@@ -79,8 +79,8 @@ func (d *Destination) LaneOf(id GroupID) (key string, apart bool) {
 	return key, apart
 }
 
-// cursorOfGroup returns the log index up to which a group's samples are delivered. That is the position of the group's
-// or its tenant's own cursor, if there is one, and otherwise that of the destination's main cursor.
+// cursorOfGroup returns the log index up to which a group's samples are delivered. If the group or its tenant has
+// fallen behind and has a cursor of its own, that cursor counts. Otherwise the destination's main cursor does.
 func (d *Destination) cursorOfGroup(id GroupID) uint64 {
 	key, _ := d.LaneOf(id)
 	return d.CursorOf(key)

@@ -2,15 +2,17 @@ package fsm
 
 import "fmt"
 
-// LateLane is the key of the cursor that delivers a destination's late batches. The first one that waits makes it, so it
-// may be ahead of the destination's own cursor. That one passes late batches without counting them.
+// LateLane is the key of the cursor that delivers a destination's late batches. It is created at the first waiting
+// batch, so it may be ahead of the destination's main cursor. The main cursor passes late batches without counting
+// them.
 const LateLane = "\x01late"
 
 // LateBatch has samples that enter the log after newer ones of their group, so that a storage needs an out-of-order
 // window for them. It needs Level5.
 //
-// It is no entry of KindBatch, so that no reader takes it for the group's progress. It needs no current source, and
-// moves no time of the group or of its source. One with a RequestID that was accepted before counts as a duplicate.
+// Its entry is not of KindBatch, so that no reader mistakes it for the group's progress. It needs no current source,
+// and does not advance the newest sample time of the group or of its source. A late batch whose RequestID was accepted
+// before counts as a duplicate.
 type LateBatch struct {
 	Destination string `json:"destination,omitempty"` // the only one that gets the samples; empty: all do
 	// Closes is the part of a gap of the group that the samples stand for; nil for other samples. A gap takes samples of
@@ -26,13 +28,14 @@ func (l *LateBatch) encodeOrDecode(c *codec) {
 	l.Batch.encodeOrDecode(c)
 }
 
-// IsFor says whether a destination gets the batch.
+// IsFor reports whether a destination gets the batch. A batch that names no destination goes to all.
 func (l *LateBatch) IsFor(destination string) bool {
 	return l.Destination == "" || l.Destination == destination
 }
 
 // applyTo adds a batch of old samples to the backlog of its destinations. If the batch is refused or is a duplicate,
-// its index goes into s.notAccepted, so that readers of the log skip it.
+// its index goes into s.notAccepted, so that readers of the log skip it. Like any batch, it adds to the time and size
+// of the log (s.marks), by which older entries are released.
 func (l *LateBatch) applyTo(s *state, index uint64) error {
 	err := l.check(s)
 	isDuplicate := s.requests.hasPart(l.RequestID, l.Part)
@@ -70,12 +73,12 @@ func (l *LateBatch) check(s *state) error {
 	return nil
 }
 
-// enterGap records a standby's batch of old samples in the gap (missing period) that l.Closes names. It fails if a
-// refill, which copies samples from the Prometheus servers, has the lease on the group, or if no gap takes the batch
-// from this source. Two writers would interleave their scrapes.
+// enterGap records which missing period (gap) this batch of old samples restores, so that two writers do not interleave
+// their scrapes in it.
 //
-// For a batch without Closes it never fails. If such a batch has no source either, it comes from a refill, and from
-// feature level 7 on its period is recorded as refilled.
+// A standby names the period in l.Closes. That fails if a refill, which copies samples from the Prometheus servers, is
+// writing to the group, or if no gap accepts the period from this source. A batch without Closes never fails. If it has
+// no Source either, it comes from a refill, and from Level7 on its period is recorded as refilled.
 func (l *LateBatch) enterGap(s *state) error {
 	if l.Closes == nil {
 		if isOfRefill := l.Source == ""; isOfRefill && s.featureLevel >= Level7 {
@@ -116,8 +119,9 @@ func (l *LateBatch) count(s *state, index uint64, isDuplicate bool) {
 	}
 }
 
-// addLate adds the late batch at index to the backlog. Late batches are delivered by a cursor of their own, LateLane.
-// If none is waiting, that cursor is created just before index.
+// addLate adds the batch at index, whose samples are older than ones already accepted, to the backlog. Such batches
+// have a cursor of their own, d.Tenants[LateLane]. It exists only while some are waiting, and starts just before the
+// first.
 func (d *Destination) addLate(index uint64, added Backlog) {
 	lane, exists := d.Tenants[LateLane]
 	if !exists {
@@ -132,9 +136,9 @@ func (d *Destination) addLate(index uint64, added Backlog) {
 	d.Accepted += added.Samples
 }
 
-// HasLanesInOrder reports whether a tenant, a group or a replay has a cursor of its own (a lane). Such a lane relies on
-// the destination's main cursor to pass every batch in order, so the main cursor must not jump over a backlog. The
-// lanes of late batches and of overtaken backlogs do not count.
+// HasLanesInOrder reports whether a tenant, a group or a replay has a cursor of its own (a lane). Such a cursor relies
+// on the main cursor to pass every batch in order, so the main cursor must not jump ahead to send new samples first.
+// The cursors for backlogs that it has already jumped over, and for old samples that arrive late, do not count.
 func (d *Destination) HasLanesInOrder() bool {
 	for key := range d.Tenants {
 		if _, isOvertaken := ParseOvertakenLane(key); !isOvertaken && key != LateLane {
@@ -144,9 +148,9 @@ func (d *Destination) HasLanesInOrder() bool {
 	return false
 }
 
-// heldSamples returns how many of the samples that the cursor has passed must stay in the log for a replay: those
-// refused as too old. Late batches leave no dead letters, so for their cursor the samples that were refused for other
-// reasons stay too.
+// heldSamples returns how many of the samples that the cursor has passed must stay in the log for a replay: those that
+// the storage refused as too old. Other refused samples normally become dead letters. The cursor for old samples that
+// arrive late (LateLane) makes no dead letters, so its other refused samples stay too.
 func (c *CursorMove) heldSamples() uint64 {
 	const refused = "refused"
 	if c.Apart && c.Tenant == LateLane {

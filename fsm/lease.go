@@ -50,8 +50,8 @@ func (o *LeaseOp) encodeOrDecode(c *codec) {
 	c.ints(&o.Time)
 }
 
-// applyTo replaces the groups that a refill run has leased by o.Groups. A lease makes the run the only writer of old
-// samples to a group, so nothing changes if another run holds one of the groups.
+// applyTo gives a run of the refill command the lease on o.Groups, and ends its lease on all other groups. A lease
+// makes the run the only writer of old samples to a group, so the command fails if another run holds one of them.
 func (o *LeaseOp) applyTo(s *state, _ uint64) error {
 	r := &s.refills
 	if s.featureLevel < Level7 {
@@ -99,15 +99,16 @@ func (s *state) recordRefill(id GroupID, destination string, p Period) {
 	}
 }
 
-// seal bars late batches (a standby's old samples) from a new gap if a refill has already sent samples to its period.
+// seal marks a new gap (a period of missing samples) as Sealed if the refill command has already sent samples for that
+// time. No standby may then add its own scrapes between the refilled ones.
 func (r *refills) seal(g *GapRecord) {
 	for _, sent := range r.sent {
 		sent.seal(g)
 	}
 }
 
-// seal bars late batches from a gap if the refilled period r may overlap it. A standby's scrapes would otherwise be
-// stored between the refilled ones.
+// seal marks a gap (a period of missing samples) as Sealed if it may overlap r, a period for which the refill command
+// has sent samples of the same group. No standby may then add its own scrapes between the refilled ones.
 func (r refilled) seal(g *GapRecord) {
 	if g.Group != nil && *g.Group == r.group && g.Reaches(r.Period) {
 		g.Sealed = true

@@ -15,12 +15,12 @@ const OvertakenMax = 16
 // sort in log order.
 const overtakenPrefix = "\x01overtaken "
 
-// OvertakenLane returns the key in Destination.Tenants for the cursor that delivers a backlog which new samples have
-// overtaken. to is the last index of that backlog.
+// OvertakenLane returns the key in Destination.Tenants for the cursor of an overtaken backlog: one that is postponed so
+// that new samples are delivered first. to is the last index of that backlog.
 func OvertakenLane(to uint64) string { return fmt.Sprintf("%s%020d", overtakenPrefix, to) }
 
-// ParseOvertakenLane reports whether key names the cursor of a backlog that new samples have overtaken, and if so
-// returns the last index of that backlog. It is the inverse of OvertakenLane.
+// ParseOvertakenLane reports whether key names the cursor of a backlog that is postponed so that new samples are
+// delivered first. If so, to is the last index of that backlog. It is the inverse of OvertakenLane.
 func ParseOvertakenLane(key string) (to uint64, isOvertaken bool) {
 	digits, isOvertaken := strings.CutPrefix(key, overtakenPrefix)
 	if isOvertaken {
@@ -46,8 +46,8 @@ func (o *Overtake) encodeOrDecode(c *codec) {
 }
 
 // applyTo moves the destination's main cursor to the end of the log, so that new samples are delivered first. The
-// skipped backlog gets a cursor of its own (a lane), which also inherits the recorded progress within regrouped
-// windows.
+// skipped backlog gets a cursor of its own (a lane) in d.Tenants. s.windows records which series of that backlog are
+// already delivered, so these records move to the new cursor.
 func (o *Overtake) applyTo(s *state, index uint64) error {
 	d := s.destinations[o.Destination]
 	if s.featureLevel < Level3 {

@@ -140,9 +140,9 @@ func (o *ReplayOp) applyTo(s *state, index uint64) error {
 	return nil
 }
 
-// checkStart returns an error unless the replay can start: no other one is running, and its range is both delivered and
-// still in the log. A lane (a cursor besides the main one) may be behind within that range. o.Except must then exclude
-// the lane's undelivered batches, or both would send them.
+// checkStart returns an error unless a replay of the entries in (o.From, o.To] can start: no other replay is running,
+// and the entries are both delivered and still in the log. A tenant or group with a cursor of its own (a lane) may not
+// have delivered all of them yet. o.Except must then exclude the rest, or both cursors would send it.
 func (o *ReplayOp) checkStart(d *Destination, retainedFrom uint64) error {
 	switch _, running := d.ReplayCursor(); {
 	case running:
@@ -163,8 +163,9 @@ func (o *ReplayOp) checkStart(d *Destination, retainedFrom uint64) error {
 	return nil
 }
 
-// startReplay gives the replay a cursor of its own, and counts its samples as accepted again. Holds, which keep refused
-// samples in the log, are split at the edges of the replay's range, and the parts within it are marked as Replaying.
+// startReplay begins to send the delivered entries in (o.From, o.To] again. It gives the replay a cursor of its own,
+// and adds its samples to the backlog and to Accepted. Ranges of the log that are kept for their refused samples
+// (holds) are split at both ends of the replay, and the parts within it are marked as Replaying.
 func (d *Destination) startReplay(o *ReplayOp, index uint64) {
 	d.Replay = Replay{Index: index, To: o.To, Except: o.Except, Total: o.Backlog, Started: o.Time}
 	d.Tenants = cloneMap(d.Tenants)
@@ -183,10 +184,9 @@ func (d *Destination) startReplay(o *ReplayOp, index uint64) {
 }
 
 // noteReplayMove updates a replay, which sends delivered entries again, after its cursor has moved. It adds the
-// outcomes to the replay's counters. The entries that the cursor has passed need no longer be kept for it, so their
-// holds are removed. A dead letter (refused samples) that the replay has stored ahead of its cursor is marked
-// AheadOfReplay, and is deleted if the replay is cancelled. Once the cursor has passed and counted it, the mark is
-// cleared.
+// outcomes to the replay's counters. Passed entries need no longer be kept for their refused samples, so they are cut
+// from d.Holds. Dead letters from passed entries are now counted, so they lose the mark AheadOfReplay, which would get
+// them deleted if the replay were cancelled.
 func (s *state) noteReplayMove(d *Destination, c *CursorMove, dropped map[string]uint64) {
 	d.Replay.Delivered += c.Delivered
 	d.Replay.DeadLetter += c.DeadLetter
@@ -210,9 +210,9 @@ func (s *state) noteReplayMove(d *Destination, c *CursorMove, dropped map[string
 	}
 }
 
-// dropReplay stops the running replay, if any, and counts its unsent samples as dropped for reason. The holds that it
-// has not passed keep their entries in the log for another replay. Dead letters that it has stored ahead of its cursor
-// are removed, because their samples are among those counted as dropped.
+// dropReplay stops the running replay, a second delivery of a range of the log, and counts its unsent samples as
+// dropped for reason. Unsent entries with refused samples (holds) stay in the log for another replay. Dead letters from
+// entries that its cursor has not passed yet are removed, because their samples are among those counted as dropped.
 func (s *state) dropReplay(d *Destination, reason string) {
 	at, running := d.ReplayCursor()
 	if !running {
@@ -232,9 +232,9 @@ func (s *state) dropReplay(d *Destination, reason string) {
 	}
 }
 
-// endReplaysWithoutRoom stops each replay that keeps the log more than a third above Retention.MaxBytes, unless a
-// backlog needs those entries too. The extra third lets a replay start at the oldest entry of a log that is already at
-// MaxBytes.
+// endReplaysWithoutRoom stops each replay, a second delivery of old entries, that keeps the log more than a third above
+// Retention.MaxBytes. A replay may continue if a backlog keeps its entries in the log anyway. The extra third lets a
+// replay start at the oldest entry of a log that is already at MaxBytes.
 func (s *state) endReplaysWithoutRoom() {
 	for _, d := range s.destinations {
 		at, running := d.ReplayCursor()

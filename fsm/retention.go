@@ -79,9 +79,10 @@ func (s *state) startRetention(index uint64) {
 	s.retained = retained{from: from, bytes: s.usage.bytes, marks: []mark{{from, s.marks.clock, 0}}}
 }
 
-// countRetained adds an entry to the size of the log that is retained for replays. If enough bytes or time have passed,
-// it adds a mark, a checkpoint of index, time and size, and releases what is no longer needed. Entries expire by these
-// marks, so the state needs no record of each entry.
+// countRetained adds an entry's size to the total of the log that is retained for replays. About every
+// 1/retentionPrecision of the retained time or size, it records a checkpoint of index, time and size (a mark), and
+// releases what is no longer needed. Entries expire by these checkpoints, so the state needs no record of each entry.
+// It does nothing before retention has started (r.from is 0).
 func (s *state) countRetained(index uint64, bytes int) {
 	r := &s.retained
 	if r.from == 0 {
@@ -99,9 +100,9 @@ func (s *state) countRetained(index uint64, bytes int) {
 	}
 }
 
-// releaseRetained advances the first index that is retained for replays. It passes delivered entries that are older
-// than Duration, unless a hold keeps them for their refused samples. Entries beyond MaxBytes are released even if they
-// are held. Undelivered entries are never released.
+// releaseRetained advances r.from, the first log index that is kept for replays. It releases delivered entries that are
+// older than Duration, unless they are kept for their refused samples (holds). If the log exceeds MaxBytes, it releases
+// the oldest delivered entries regardless of age and holds. Undelivered entries are never released.
 func (s *state) releaseRetained() {
 	r := &s.retained
 	if r.from == 0 {
@@ -126,8 +127,8 @@ func (s *state) releaseRetained() {
 	}
 }
 
-// startOfLast returns the index at which the last bytes of the log begin, rounded up to a mark (a checkpoint of the
-// log's size). It returns math.MaxUint64 if more than bytes follow even the last mark.
+// startOfLast returns the index from which the rest of the log is at most bytes in size. Sizes are known only at
+// checkpoints (marks), so it returns the first such checkpoint, or math.MaxUint64 if there is none.
 func (r *retained) startOfLast(bytes uint64) uint64 {
 	if i := slices.IndexFunc(r.marks, func(k mark) bool { return r.bytes-k.bytes <= bytes }); i >= 0 {
 		return r.marks[i].index
@@ -178,8 +179,9 @@ func (f *FSM) Retained() Retained {
 	return found
 }
 
-// RetainedSince returns the retained index at which to start a replay of the samples from at onwards. Earlier batches
-// have no such samples, except with timestamps more than FutureMax ahead. It returns 0 if nothing is retained.
+// RetainedSince returns the log index at which a replay must start to resend all retained samples with timestamps from
+// at onwards. It starts FutureMax earlier, because a sample's timestamp may be that far ahead of its arrival. It
+// returns 0 if the log retains no delivered entries.
 func (f *FSM) RetainedSince(at time.Time) uint64 {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

@@ -31,10 +31,10 @@ func (s *StandbySamples) Sent() uint64 {
 	return sent
 }
 
-// Throughput returns how many samples all sources of the group have sent, and how many of them were accepted for the
-// destinations. Both count from when the cluster reached feature level 5, which began to count the samples of standbys;
-// g.uncounted has the counters of that moment. Samples that are still in the standby buffer are left out, and those
-// that both sets of counters include (AlsoReceived) count once.
+// Throughput returns how many samples all sources of the group have sent (in), and how many of them were accepted for
+// the destinations (out). Standbys' samples are counted only since feature level 5, so the older counts (g.uncounted)
+// are subtracted. in leaves out samples that are still in the standby buffer (Pending), and counts those only once that
+// are in both g.Samples and g.StandbySamples (AlsoReceived).
 func (g *Group) Throughput() (in, out uint64) {
 	s := &g.StandbySamples
 	in = g.Samples.Received - g.uncounted.received + s.Sent() - s.Pending

@@ -8,9 +8,10 @@ import "cmp"
 // source. A server has one source for each of its remote_write entries.
 func (r *rule) isOfCurrentServer(name string) bool { return ServerOf(name) == ServerOf(r.g.Current) }
 
-// otherPath returns the path (another remote_write entry) of the current server that should take over because the path
-// in use is silent or lagging, or "" if there is none. It is preferred to any other server, whose alerts and rule
-// results would differ.
+// otherPath returns another source of the current Prometheus server that should take over, because the source in use is
+// silent or lagging, or "" if there is none. A server has one source (path) for each of its remote_write entries. Such
+// a source is preferred to another server, whose alerts and rule results would differ. Within FailoverTimeout of the
+// last switchover, the result is always "".
 func (r *rule) otherPath() string {
 	if r.g.Current == "" || r.now.Sub(r.currentSince()) < r.p.FailoverTimeout {
 		return ""

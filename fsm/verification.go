@@ -51,8 +51,8 @@ func (r *VerifyRun) IsFinished() bool {
 	return r.Result == VerifyComplete || r.Result == VerifyFindings
 }
 
-// reachesBackTo reports whether the run's period begins at or before t. A run that covers VerifyReach counts as
-// reaching any t, because the servers have hardly any older samples to compare.
+// reachesBackTo reports whether the period that this verify run has compared begins at or before t. A period as long as
+// VerifyReach counts as reaching any t, because the Prometheus servers keep hardly any older samples.
 func (r *VerifyRun) reachesBackTo(t int64) bool {
 	return r.Period.From <= max(t, r.Period.To-VerifyReach.Milliseconds())
 }
@@ -105,10 +105,11 @@ func (r *VerifyRun) applyTo(s *state, _ uint64) error {
 	return nil
 }
 
-// add records a run. Findings of any run shorten the verified period. Only a run that has finished, and that no flag
-// has narrowed to some series or servers, advances the schedule, opens or resolves findings, and extends the verified
-// period. CheckedTo is where the next scheduled run begins, and moves only if r leaves no unchecked time before it.
-// CheckedAt is when it last moved, or else the time of the first run.
+// add records a run of verify, which compares a storage with the Prometheus servers. Any differences (findings) shorten
+// the verified period. The rest needs a run that has finished, and that no flag has narrowed to some series or servers.
+// Such a run opens or resolves findings and, if it has none, extends the verified period. It also advances CheckedTo,
+// where the next scheduled run begins, unless that would skip unchecked time. CheckedAt is when CheckedTo last moved,
+// or else the time of the first run.
 func (v *Verification) add(r *VerifyRun) {
 	v.Last = *r
 	v.CheckedAt = cmp.Or(v.CheckedAt, r.Time)
@@ -141,8 +142,9 @@ func (v *Verification) disprove(findings Period) {
 	}
 }
 
-// prove updates the verified period, Proven, after a run without findings. A run that continues the period extends it,
-// and the weaker coverage of the two then applies. Any other run that ends later replaces it.
+// prove updates Proven, the period in which the storage is known to be complete, after a verify run that found nothing
+// missing. A run that begins inside the period and ends later extends it; the result then claims only the groups and
+// series that both have compared. Any other run that ends later replaces the period.
 func (v *Verification) prove(r *VerifyRun) {
 	switch {
 	case r.Period.To <= v.Proven.To:

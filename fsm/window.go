@@ -61,8 +61,9 @@ func (p *WindowProgress) hasCursorOf(o *WindowProgress) bool {
 	return p.Destination == o.Destination && p.Apart == o.Apart && p.Lane == o.Lane
 }
 
-// isAhead reports whether the window's cursor exists and has not entered the window's range of the log yet. Only then
-// is the record of any use. With Apart, the cursor is that of p.Lane, and not the destination's main one.
+// isAhead reports whether this record of a partly delivered range of the log, (After, To], is still of use: its cursor
+// exists, and has not moved into the range yet. The cursor is the destination's main one or, if Apart is set, the
+// separate cursor with the key p.Lane.
 func (p *WindowProgress) isAhead(s *state) bool {
 	d := s.destinations[p.Destination]
 	if d == nil || !p.Apart {
@@ -72,8 +73,9 @@ func (p *WindowProgress) isAhead(s *state) bool {
 	return known && lane.Cursor <= p.After
 }
 
-// applyTo records which series of a range of the log are delivered, so that the next leader need not send them again.
-// It replaces the overlapping windows of the same cursor, and keeps at most windowsMax for each cursor.
+// applyTo records which series in a range of the log (a window) are delivered, so that the next leader need not send
+// them again. The range must lie between its cursor and this command. It replaces the overlapping windows of the same
+// cursor, and keeps at most windowsMax for each cursor.
 func (p *WindowProgress) applyTo(s *state, index uint64) error {
 	switch {
 	case s.featureLevel < Level2:

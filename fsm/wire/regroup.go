@@ -69,10 +69,11 @@ func (g *Regrouper) Add(r *Request) {
 	}
 }
 
-// addSeries appends the samples and exemplars of series i to its slot, which becomes one series of the output. It
-// starts a new slot if the labels are new or the shape has changed: the kinds of samples (floats, histograms), and the
-// metadata or unknown fields. Exemplars of 2.0 are stored with their label texts, because symbol references are valid
-// only within their own body. It also updates g.sum, the checksum by which a later leader recognizes the same result.
+// addSeries appends the samples and exemplars of series i to the output series with the same labels (its slot). It
+// starts a new output series if the labels are new, or if the shape has changed: the kinds of samples (floats,
+// histograms), the metadata or the unknown fields. Exemplars of 2.0 are stored with their label texts, because symbol
+// references are valid only within their own body. It also updates g.sum, the checksum by which a later leader
+// recognizes the same result.
 func (g *Regrouper) addSeries(r *Request, i int) {
 	s := &r.Series[i]
 	labelBytes, rest := g.readHead(r, i)
@@ -106,8 +107,9 @@ func (g *Regrouper) addSeries(r *Request, i int) {
 	}
 }
 
-// readHead writes the head of series i to g.head: its labels, then its other fields except samples and exemplars. It
-// returns the size of the labels, and an iterator over the fields that may be samples or exemplars.
+// readHead writes to g.head all of series i except its samples and exemplars: first the labels, then unknown fields and
+// metadata. Symbol references of 2.0 become full strings. It returns the size of the labels, and an iterator over the
+// fields that may be samples or exemplars.
 func (g *Regrouper) readHead(r *Request, i int) (labelBytes int, rest fields) {
 	s := &r.Series[i]
 	rest, g.head = r.fieldsOf(s), g.head[:0]
@@ -142,8 +144,8 @@ func (g *Regrouper) readHead(r *Request, i int) (labelBytes int, rest fields) {
 	return labelBytes, rest
 }
 
-// storeHead stores g.head, the labels and metadata of a new series, for Parts. Heads are compressed in blocks of
-// headBlockBytes to save memory.
+// storeHead keeps g.head, the labels and metadata of a new series, until Parts writes them. To save memory, they are
+// gathered in g.openHeads, and compressed into a block of g.heads whenever that reaches headBlockBytes.
 func (g *Regrouper) storeHead() {
 	g.memory += slotBytes
 	g.openHeads = append(appendTag(g.openHeads, 1, len(g.head)), g.head...)
@@ -177,8 +179,9 @@ type Regrouped struct {
 }
 
 // Parts writes each collected series once, with all its samples, into bodies within limits. skip gets the number of
-// each series, and returns true for those that need not be sent. A run of skipped series becomes a part without a body,
-// whose samples count as floats. The first body is sized for an assumed compression ratio of 4.
+// each series, and returns true for those that need not be sent. Consecutive skipped series yield one part without a
+// body, which only has their number of samples, in Counts.Floats. The first body is sized for an assumed compression
+// ratio of 4.
 func (g *Regrouper) Parts(limits PartLimits, skip func(series int) bool) iter.Seq[Regrouped] {
 	return func(yield func(Regrouped) bool) {
 		out := regroupedWriter{g: g, limits: limits, ratio: 4}

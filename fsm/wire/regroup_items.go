@@ -41,10 +41,11 @@ const (
 	plainSampleMax = 18
 )
 
-// add appends a protobuf field, a sample, histogram or exemplar, to the list of one series. To save memory, a plain
-// float sample is stored as its difference from the previous one: a mark byte, the change of the time step if any, and
-// the bytes of the XOR of both values without the zeros at either end. Any other field is stored whole, after
-// markVerbatim.
+// add appends a sample, histogram or exemplar, given as a protobuf field, to the list of one series. To save memory, a
+// float sample in Prometheus' usual encoding is stored as its difference from the previous sample, in three parts. The
+// first byte has the size of the third part, and how many low bytes of the two values are equal. Next comes the change
+// of the time step, if any. Last is the XOR of the values, without the zero bytes at either end. Any other field is
+// stored whole, after markVerbatim.
 func (s *itemStore) add(to *itemList, field []byte) {
 	valueBits, ms, isPlain := readPlainSample(field)
 	if isPlain && s.origin == 0 {
@@ -128,9 +129,9 @@ func (r *itemReader) takeField() fields {
 	return f
 }
 
-// takePlain consumes the next item, which must be a float sample that itemStore.add has stored as a difference (isPlain
-// is true). The mark byte reports whether the time step changes, and which bytes of the value differ from the previous
-// sample.
+// takePlain decodes the next item, which must be a float sample that is stored as its difference from the previous one.
+// In its first byte, markNewStep means that a change of the time step follows. Bits 3 to 6 are the number of value
+// bytes after that, and bits 0 to 2 their offset in the XOR of the two values.
 func (r *itemReader) takePlain() (valueBits uint64, ms int64) {
 	mark, rest := r.rest[0], r.rest[1:]
 	time := r.previous.time + r.previous.step
@@ -146,8 +147,9 @@ func (r *itemReader) takePlain() (valueBits uint64, ms int64) {
 	return valueBits, r.origin + int64(time)
 }
 
-// readPlainSample parses a field as a sample. isPlain is true only if appendPlainSample would write the same bytes.
-// Only such a sample can be stored as value and time, and still be restored byte for byte.
+// readPlainSample parses a field as a float sample. isPlain is true only if appendPlainSample would write the same
+// bytes: a timestamp of six bytes, no value field for zero, and nothing else. Only such a sample can be stored as value
+// and time, and still be restored byte for byte.
 func readPlainSample(field []byte) (valueBits uint64, ms int64, isPlain bool) {
 	const valueBytes, sixByteTimeMin = 9, 1 << 35
 	valueBits, ms, end := readUsualSample(field, 0)

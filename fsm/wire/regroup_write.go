@@ -40,8 +40,9 @@ func (w *regroupedWriter) finish(to int) Regrouped {
 	return part
 }
 
-// writeSlot appends one collected series to the body: its head (labels and metadata), and then all its samples and
-// exemplars in the order in which they were added.
+// writeSlot appends one collected series (at) to the body, and updates the body's counts. It writes head, the labels
+// and metadata, and then all samples and exemplars in the order in which they were added. Most float samples are stored
+// compactly (isPlain) and must be encoded again. For 2.0, strings become references to the body's symbols.
 func (w *regroupedWriter) writeSlot(at *slot, head []byte) {
 	if len(w.part.Hashes) == 0 {
 		w.reset()

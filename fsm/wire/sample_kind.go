@@ -90,7 +90,8 @@ func histogramCountOf(f *fields) (count float64) {
 }
 
 // KeepOnly makes Parts write only the samples of series i that have the given times, which must be ascending. If times
-// is empty, the series is omitted. It overrides DropUpTo for this series, until the next call of DropUpTo.
+// is empty, the series is omitted. It sets a cutoff that drops all samples, with these times as exceptions. That
+// overrides DropUpTo for this series, until the next call of DropUpTo.
 func (r *Request) KeepOnly(i int, times []int64) {
 	if len(r.cutoffs) == 0 {
 		r.cutoffs = append(r.cutoffs, make([]cutoff, len(r.Series))...)

@@ -28,9 +28,9 @@ type Selection struct {
 // Everything returns the selection of a whole body.
 func Everything() Selection { return Selection{From: math.MinInt64, To: math.MaxInt64} }
 
-// Select writes a part of the body as a new decoded body, in dst's memory. It omits a series that loses all its
-// samples. Exemplars stay with the newest sample of their series, so that selections of adjacent time ranges contain
-// each exemplar once.
+// Select writes the series and samples that sel chooses as a new uncompressed body, in dst's memory. It omits a series
+// that loses all its samples. Exemplars stay with the newest sample of their series, so that selections of adjacent
+// time ranges contain each exemplar once.
 func (r *Request) Select(dst []byte, sel Selection) (raw []byte, counts Counts) {
 	w := &r.writer
 	w.reset()

@@ -47,7 +47,8 @@ func locateUsualLabel(b []byte, pos int) (l labelSpan, ok bool) {
 	return labelSpan{span{int32(name), int32(nameEnd)}, span{int32(value), int32(end)}}, nameEnd > 0 && valueEnd == end
 }
 
-// skipUsualLabels returns the position after the labels at pos, in a series that was checked before.
+// skipUsualLabels returns the position after the labels at pos, in a validated 1.0 series. It stops early at a label
+// whose length is 16 KiB or more, or is not in its shortest form.
 func skipUsualLabels(b []byte, pos int) int {
 	for {
 		_, end := locateUsualField(b, pos, tagLabel)
@@ -121,13 +122,14 @@ type knownIdentity struct {
 	isSet     bool
 }
 
-// checkUsualLabels reads the labels that start at pos into s.usual, and returns the position after them. It returns
-// zero unless they have the usual encoding and are valid: sorted, not empty, UTF-8, and including the metric name. This
-// is the hottest loop.
+// checkUsualLabels validates the labels that start at pos, and returns the position after them. It returns zero unless
+// they have the encoding that all known senders write, and are sorted, not empty, UTF-8, and include the metric name.
+// It records in s.usual where the metric name is, and the naming labels: those that s.matcher.table, a hash filter,
+// marks as possibly naming the series' group or source.
 //
-// Names are compared by prefix, their first eight bytes as a number, and in full only if that does not show them to be
-// in order. The pass also notes the metric name, and the naming labels: those that may name the series' group or
-// source.
+// This is the hottest loop. Names are compared by prefix, their first eight bytes as a number, and in full only if that
+// does not show them to be in order. A label under 128 bytes is laid out as: tag, size, name tag, name length (n),
+// name, value tag, value length, value.
 func (s *scanner) checkUsualLabels(b []byte, pos int) int {
 	s.usual.metric, s.usual.naming.count = span{}, 0
 	// The tags and lengths of short labels are ASCII, so a run of such labels is checked for UTF-8 as one text.
@@ -263,8 +265,8 @@ func hasLabelFrom(b []byte, pos int) bool {
 	return false
 }
 
-// hasKnownIdentity reports whether the labels that may name the group and source of the current series (s.usual) equal
-// those of the cached series (s.known). The cached identity then applies, and need not be computed again.
+// hasKnownIdentity reports whether the current series (s.usual) and the cached one (s.known) agree in all labels that
+// may name a group or a source. The cached group and source then apply, and need not be computed again.
 func (s *scanner) hasKnownIdentity() bool {
 	own, known := &s.usual.naming, &s.known.naming
 	if !s.known.isSet || own.count != known.count {

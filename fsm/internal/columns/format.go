@@ -36,7 +36,7 @@ const (
 	texts    = iota // each distinct label once, as a whole protobuf field
 	refs            // for each series a reference to each label, and then refEnd
 	kinds           // for each record its kind
-	times           // for each sample its time minus that of the sample before, signed
+	times           // for each sample the time since the previous sample, signed
 	integers        // signed
 	floats          // 8 bytes each, little-endian
 	verbatim        // bytes of the message, each run with its length in front
