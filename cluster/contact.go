@@ -35,8 +35,8 @@ func describeFailure(dialer *transport.Dialer, address string, err error) string
 	return ""
 }
 
-// recordContacts records how the nodes outside the cluster responded. It replaces the list that Contacts returns, and
-// keeps the first answer of each address.
+// recordContacts records how the addresses in cluster.join responded when this node asked them for their status. It
+// replaces the list that Contacts returns. If an address has several answers, the first one counts.
 func (n *Node) recordContacts(answers []answer) {
 	var list []Contact
 	for _, a := range answers {

@@ -73,10 +73,10 @@ func (t *raftTransport) sendAppend(
 	return err
 }
 
-// Lease returns nil if a majority has confirmed this leadership recently. In that case no other leader has been
-// elected, unless this node has just transferred its leadership. If the node has peers and its process was suspended
-// for a while, Lease returns an error. "Recently" is within HeartbeatTimeout. l.verified caches the time of the last
-// confirmation, and is recomputed from the followers' responses only when it is too old.
+// Lease returns nil if a majority has confirmed this node as the leader within the last HeartbeatTimeout. In that case
+// no other leader has been elected, unless this node has just transferred its leadership. It sends nothing: l.verified
+// caches the time of the last confirmation, and is recomputed from the followers' recorded responses when it is too
+// old. So a node with peers gets an error after its process was suspended for a while.
 func (l *Leadership) Lease() error {
 	if l == nil {
 		return ErrNotLeader

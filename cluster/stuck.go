@@ -22,10 +22,11 @@ const (
 
 var errStuck = errors.New("a task of this node's previous leadership is still running")
 
-// awaitTasks waits until the tasks of a leadership have returned. The node cannot serve as the leader meanwhile, so it
-// hands over if it is elected. If the tasks never return, awaitTasks fails the node.
+// awaitTasks waits until the tasks of the former leadership l have returned. The node cannot serve as the leader
+// meanwhile, so after ticksToHandOver it gives away any leadership that it wins. After ticksToExit it fails the node.
 //
-// elected is Raft's latest report about the node's role, both as the argument and as the result.
+// elected is whether Raft has last reported this node as the leader. awaitTasks receives further reports while it
+// waits, and returns the latest one.
 func (i *instance) awaitTasks(l *Leadership, elected bool) bool {
 	interval := i.node.opts.seams.pollInterval
 	ticker := time.NewTicker(interval)

@@ -67,8 +67,8 @@ func (i *instance) startTransfer(to *member) raft.Future {
 }
 
 // chooseSuccessor returns the voter to transfer the leadership to, or nil to let Raft choose. The first attempt prefers
-// a warm voter. Later attempts rotate through the voters that have caught up, because Raft would pick the same voter
-// every time, even if it refuses or hangs. A warm voter is one that would accept writes sooner than others.
+// a warm voter, one that would accept writes sooner than others. Later attempts rotate through the voters that have
+// caught up, because Raft would pick the same voter every time, even if it refuses or hangs.
 func (i *instance) chooseSuccessor(attempt int) *member {
 	if attempt == 0 {
 		return i.warmVoter()
