@@ -38,10 +38,10 @@ func (o OldName) Warning(used, successor string) string {
 	return fmt.Sprintf("%s is deprecated, use %s", used, successor)
 }
 
-// currentName returns the current name of the key k, whose full path is path, so that files of release 0.1.0 still
-// load. It records a warning for an old name, and an error if the file sets both names of one setting. If skip is true,
-// the value must not be decoded: it is such a duplicate, or the setting has no effect any more. d.spelled remembers
-// under which name each renamed setting was seen, and d.bounded collects the warnings.
+// currentName translates the key k from release 0.1.0 to its current name, so that old files still load. path is the
+// key's full path; the section handover is now standby. An old name gets a warning, which d.bounded collects. Setting
+// both names of one setting is an error, so d.spelled remembers which name was seen. If skip is true, the value must
+// not be decoded: it is such a duplicate, or the setting no longer has any effect.
 func (d *decoder) currentName(k *yaml.Node, path string) (name string, skip bool) {
 	if path == "handover" {
 		return "standby", false

@@ -96,8 +96,9 @@ func absolutePath(path string) string {
 	return path
 }
 
-// showTenant restores the headers that name a destination's tenant in its masked copy, so that `verify` queries that
-// tenant. Hash still masks them, because older releases must compute the same hash.
+// showTenant copies the headers that name a destination's tenant from plain to masked, the copy without secrets that a
+// node shows as its configuration. `verify` reads that copy, and needs the tenant for its queries. Hash still masks
+// these headers, because older releases must compute the same hash.
 func (c *Config) showTenant(masked, plain *RemoteWrite) {
 	names := append([]string{plain.TenantHeader, "THANOS-TENANT", "AccountID", "ProjectID"}, c.Sources.TenantHeaders...)
 	namesTenant := func(header string) bool {
