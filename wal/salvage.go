@@ -15,10 +15,10 @@ import (
 // neither the file "first" nor the segment headers. An entry's data is valid until fn returns. Salvage changes nothing,
 // and no node may be using the directory.
 //
-// first and last are the bounds that the log is known to have had, or 0. Entries missing after the last intact one are
-// detected only if the log was closed after they were written. The end mark (found.mark) is the last index that the log
-// has recorded on closing, or on beginning a segment. It counts only if no later segment exists. found.live has the
-// segments that were not deleted, and base is a segment's first index.
+// first and last are the lowest and highest index that the log is known to have had, or 0. found.live lists the
+// segments that were not deleted, each with its first index (base). found.mark has the last index as recorded when the
+// log was last closed or began a segment, and counts only if no later segment exists. So entries that are lost after
+// the last intact one are detected only if they were written before that record.
 func Salvage(dir string, fn func(Entry) error) (first, last uint64, err error) {
 	found, err := surveyLeniently(dir)
 	if err != nil {
@@ -68,8 +68,9 @@ func surveyLeniently(dir string) (survey, error) {
 	return found, err
 }
 
-// salvageSegment calls fn for the intact frames of a segment, up to index end. After a damaged frame, or one whose
-// index is out of sequence, it searches for the next valid frame and continues there.
+// salvageSegment calls fn for the intact frames (stored entries) of a segment, from its first index, name.base, up to
+// end. After a damaged frame, or one whose index is out of sequence, it continues at the next valid frame. The file's
+// size bounds end too, because each frame takes at least a header.
 func salvageSegment(dir string, name segmentName, end uint64, fn func(frame) error) error {
 	file, err := osFS{}.Open(OpOpen, filepath.Join(dir, name.String()), os.O_RDONLY)
 	if err != nil {
