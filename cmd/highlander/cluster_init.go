@@ -71,7 +71,8 @@ func initCluster(c *invocation) error {
 	return nil
 }
 
-// makeNodeFiles returns the files of the added nodes, and those of the CA if there is none yet.
+// makeNodeFiles returns the files to write for each node that `cluster init` adds: its configuration, its certificate
+// and key, and the CA's certificate. If there is no CA yet, it includes the files of a new one.
 func (c *invocation) makeNodeFiles(plan *clusterPlan) ([]newFile, error) {
 	caCertificate, ca, files, err := c.findOrMakeCA(plan)
 	if err != nil {

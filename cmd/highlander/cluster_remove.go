@@ -36,9 +36,9 @@ func removeNode(c *invocation) error {
 	return nil
 }
 
-// describePathRemoval returns instructions for the servers that have a path (a remote_write entry of its own) to a
-// removed node, or an empty string if there are none. On a reload, Prometheus waits for the dead queue while holding a
-// lock. Reloading both servers of a pair at the same time would therefore interrupt monitoring.
+// describePathRemoval returns instructions for the Prometheus servers that have a remote_write entry (a path) for a
+// removed node, or an empty string if there are none. When such an entry is removed, the reload blocks while Prometheus
+// tries to flush its queue to the node. Reloading both servers of a pair at the same time would interrupt monitoring.
 func describePathRemoval(groups []api.GroupStatus, node string) string {
 	hasPath := func(s api.SourceStatus) bool {
 		return slices.ContainsFunc(s.Paths, func(p api.PathStatus) bool { return p.Name == node })

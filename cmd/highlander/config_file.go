@@ -35,8 +35,9 @@ func (c *invocation) variablesOfFile() (func(string) string, error) {
 	return c.getenv, nil
 }
 
-// dataDirOfFile returns the data directory of the node that runs with --config.file. It returns an empty string if no
-// file is given, or if the file is named only by an environment variable and does not lead to a node's data directory.
+// dataDirOfFile returns the data directory of the node that runs with --config.file: the file's storage.path, or else
+// the directory that the systemd unit uses for that file, or else the default. It returns an empty string if no file is
+// given, or if the file is named only by an environment variable and does not lead to a node's data directory.
 func (c *invocation) dataDirOfFile() (string, error) {
 	file := c.flagValue("config.file")
 	if file == "" {
@@ -61,8 +62,9 @@ func (c *invocation) dataDirOfFile() (string, error) {
 	return dir, nil
 }
 
-// packagedDataDir returns the data directory that the systemd unit gives to the node with this file: /var/lib/NAME for
-// /etc/highlander/NAME.yml. It returns an empty string for other files.
+// packagedDataDir returns the data directory that the systemd units give to the node with this file: /var/lib/NAME for
+// /etc/highlander/NAME.yml, where NAME is highlander or highlander@INSTANCE. It returns an empty string for other
+// files, and for highlander.yml if its directory has no node's data.
 func packagedDataDir(file string) string {
 	file, _ = filepath.Abs(file) // Abs fails only if there is no working directory
 	name, isYAML := strings.CutSuffix(filepath.Base(file), ".yml")
@@ -81,8 +83,8 @@ func packagedDataDir(file string) string {
 var nodeCommand = regexp.MustCompile(
 	"^`highlander (?:(?:source|destination|dead-letter|gap) [a-z]+|cluster (?:status|remove|transfer-leadership)|refill|verify)")
 
-// withOwnFile adds the --config.file of this invocation to the commands in a sentence, so that they reach the same node
-// when they are pasted.
+// withOwnFile adds this invocation's --config.file to the commands that sentence suggests in backquotes, so that they
+// reach the same node when they are pasted. It changes nothing if another flag names the node.
 func (c *invocation) withOwnFile(sentence string) string {
 	if !c.IsSet("config.file") || c.IsSet("url") || c.IsSet("storage.path") || c.IsSet("admin.socket") {
 		return sentence

@@ -67,7 +67,7 @@ func refillStorage(c *invocation) error {
 	return errPrinted
 }
 
-// readFlags reads the flags that `refill` has in addition to those of `verify`. r.gap stays 0 without --gap.
+// readFlags reads the flags that only `refill` has, and `verify` does not. r.gap is the ID that --gap gives, or 0.
 func (r *refillRun) readFlags() (err error) {
 	r.options.AreRulesUnchanged = r.Bool("rules-unchanged")
 	r.options.SendsOnlyMatching = r.Bool("only-matching")
@@ -156,10 +156,10 @@ func (r *refillRun) run() (err error) {
 	return err
 }
 
-// recordResolved reports the refill's last comparison of storage and servers to the cluster. The cluster then drops
-// those findings (differences that earlier verify runs have found) that the comparison no longer shows. It neither adds
-// findings nor extends the verified period. Nothing is reported if the cluster keeps no record of this run (r.recorded
-// is nil), or is below feature level 8, which cannot record such a run.
+// recordResolved sends the refill's last comparison of storage and servers to the cluster. The cluster then forgets the
+// differences from earlier verify runs that this comparison no longer shows. It neither records new differences nor
+// extends the verified period (OnlyResolves). Nothing is sent if the cluster keeps no record of this run (r.recorded is
+// nil), or is below feature level 8.
 func (r *refillRun) recordResolved(outcome *refill.Outcome) {
 	if report := cmp.Or(outcome.After, outcome.Before); report != nil && r.recorded != nil && r.level >= fsm.Level8 {
 		r.recorded.OnlyResolves = true
@@ -176,9 +176,9 @@ func (r *refillRun) newRun() *refill.Run {
 	})
 }
 
-// confirmPlans describes what would be sent and asks for confirmation, unless --yes is set. A plan has the periods to
-// read again from the servers. With --match, its estimate covers only the matching series. All series are sent unless
-// --only-matching is set too, so the estimate is then made again.
+// confirmPlans describes what the refill would send, and asks for confirmation unless --yes is set. Each plan has
+// periods to copy from the servers, and an estimate of the missing samples. With --match, that estimate covers only the
+// matching series. Without --only-matching, all series of these periods are sent, so it estimates again for all.
 func (r *refillRun) confirmPlans(plans []*verify.Plan) error {
 	if yes, err := r.flagIsOn("yes"); yes || err != nil {
 		return err
@@ -267,8 +267,8 @@ func (r *refillRun) printResult() {
 	}
 }
 
-// waitingPrinter returns a function that prints the reason for a wait to standard error, at most once per progressEvery
-// times c.watchInterval, the refresh period of `status --watch`. The function is safe for concurrent use.
+// waitingPrinter returns a function that prints to standard error why a command is waiting. The function prints at most
+// every few seconds (progressEvery times c.watchInterval), and is safe for concurrent use.
 func (c *invocation) waitingPrinter() func(reason string) {
 	var mu sync.Mutex
 	last := c.now()

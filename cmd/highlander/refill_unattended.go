@@ -27,15 +27,16 @@ func (c *invocation) exitWithParent() {
 	c.exit(exitFailed)
 }
 
-// runUnattended runs an automatic refill and prints an api.Attempt for the leader. The returned error matters only to
-// someone who runs the command manually.
+// runUnattended runs a refill that the leader has started as a child process, and prints the outcome as an api.Attempt,
+// which the leader reads. The returned error matters only to someone who runs the command manually.
 func (r *refillRun) runUnattended() error {
 	attempt, err := r.attempt()
 	return errors.Join(err, r.out.print(attempt, func() { r.say("%s", attempt.Reason) }))
 }
 
-// attempt refills the gap of --gap without asking for confirmation. The returned Attempt tells the leader how the run
-// has ended, also after an error. With --send-nothing it only closes the gap if that is already complete.
+// attempt restores the missing period that --gap names from the Prometheus servers, without asking for confirmation.
+// The returned Attempt tells the leader how the run has ended, also after an error. With --send-nothing it only closes
+// the gap if the storage already has the samples.
 func (r *refillRun) attempt() (_ api.Attempt, err error) {
 	if err := r.applyGap(); err != nil {
 		return api.Attempt{Reason: api.RefillFailed, Failure: r.describeFailure(err)}, err

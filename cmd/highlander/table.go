@@ -124,8 +124,8 @@ func leastWidth(columns []column) int {
 	return width
 }
 
-// shortenNames returns the columns with names shortened to width. Names that would become indistinguishable are not
-// shortened.
+// shortenNames returns the columns with names shortened to width. A first pass finds the names that would become
+// indistinguishable, and these are not shortened.
 func shortenNames(columns []column, width int) []column {
 	meanings := map[string]string{}
 	isAmbiguous := map[string]bool{}

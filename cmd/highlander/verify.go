@@ -181,9 +181,9 @@ func (r *comparison) open(usesNode bool) (err error) {
 }
 
 // readEndpoints fills r.options with the Prometheus servers and the storage to compare, the servers' remote_write
-// entry, the tenant to query, and the series to ignore. Flags take precedence over configured, the node's section
-// verify. The configured credentials and other settings apply only to the configured URLs, so that no secret goes to a
-// URL that only a flag names. Patience is how long to retry an endpoint that has not responded yet.
+// entry, the tenant to query, and the series to ignore. configured is the section verify of the node's configuration,
+// and flags take precedence over it. Its credentials and other settings apply only to its own URLs, so that no secret
+// goes to a URL that only a flag names. Patience is how long to retry an endpoint that has not responded yet.
 func (r *comparison) readEndpoints(configured config.Verify) error {
 	o := &r.options
 	addresses := configured.Prometheus

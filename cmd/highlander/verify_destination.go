@@ -64,8 +64,8 @@ func (r *comparison) chooseDestination(known []string, c *config.Config) (config
 
 // defaultDestination returns the destination to compare when --destination is not given, or an empty string if the
 // choice is ambiguous. known lists the cluster's destinations. If there are several, the candidates are those with a
-// query URL in the configuration c, which must equal --query-url if that is set. The one that verify.destination names
-// is the first candidate, and is preferred.
+// query URL in the configuration c, which must equal --query-url if that is set. Among several candidates, the one that
+// verify.destination names wins; QueryableDestinations puts it first.
 func (r *comparison) defaultDestination(known []string, c *config.Config) string {
 	candidates := api.QueryableDestinations(c)
 	if r.IsSet("query-url") {

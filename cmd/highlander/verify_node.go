@@ -25,10 +25,10 @@ func (c *invocation) namesNode() bool {
 	})
 }
 
-// readNode reads from the node how it changes samples on their way to the storage, and which servers and storage its
-// configuration says to compare. It also prepares r.recorded if the cluster can store the run's result: from feature
-// level 7 on, and only over the admin socket. The web port does not show the configuration, so the default rules are
-// assumed there.
+// readNode asks a highlander node what verify or refill needs to know. It chooses the destination, and takes the
+// servers and the storage from the node's configuration unless flags name them. r.options.Node gets the node's groups,
+// and the rules by which it changes labels. The web port does not show the configuration, so there the default rules
+// are assumed. r.recorded is set if the cluster can store the result: from feature level 7 on, over the admin socket.
 func (r *comparison) readNode() error {
 	doc, err := r.readReplicatedState()
 	if err != nil && !r.namesNode() {

@@ -215,8 +215,8 @@ func shortSeries(f verify.Finding) string {
 }
 
 // printAdvice ends the output of verify or refill. It says that the storage is complete, or else explains each kind of
-// difference that was found, and what to do about it. refill is the command that would send the missing samples, or
-// empty if none is to be suggested.
+// difference that was found, and what to do about it. refill is the command to suggest for sending the missing samples,
+// or empty.
 func (r *comparison) printAdvice(report *verify.Report, refill string) {
 	if report.Result == verify.Complete {
 		fmt.Fprintln(r.out, r.out.colorize(green, "The storage is complete.")+" "+r.describeCoverage(report))
@@ -289,7 +289,9 @@ func (r *comparison) explainAbsent() string {
 	return sentences
 }
 
-// refillCommandFor returns the command that sends the samples that a report lists as missing, or an empty string.
+// refillCommandFor returns the `refill` command line that sends the samples that a verify report lists as missing, or
+// an empty string if there are none. It repeats this run's flags, with credentials masked, and narrows --since and
+// --until to the missing period plus a margin.
 func (c *invocation) refillCommandFor(report *verify.Report) string {
 	span, isMissing := report.Span(compare.Missing)
 	if !isMissing {

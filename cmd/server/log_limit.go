@@ -14,11 +14,11 @@ const (
 	limitStep = 64
 )
 
-// chooseLimit decides the size limit of the write-ahead log after a reload to the storage settings next. wanted has the
-// settings from which limit was computed; r.wanted has those of the limit in force. The keys that a reload cannot
-// change keep their values from startup.
+// chooseLimit returns the size limit of the write-ahead log after a reload, and the storage settings that it is
+// computed from. next has the reloaded settings, and r.wanted the settings behind the current limit. Keys that a reload
+// cannot change keep their values from startup.
 //
-// The limit in force stays if its settings are unchanged, or if the new limit would hold fewer than segmentsMin segment
+// The current limit stays if its settings are unchanged, or if the new limit would hold fewer than segmentsMin segment
 // files. The log frees space only in whole segments, and their size changes only with a restart.
 func (r *reloader) chooseLimit(next config.Storage) (wanted config.Storage, limit config.Bytes, err error) {
 	started := r.options.Config.Storage

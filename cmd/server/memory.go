@@ -12,10 +12,10 @@ func (s *Server) regroupBytes() int64 {
 	return spareMemory(s.Config(), budget.Own, budget.Shared)
 }
 
-// spareMemory returns the memory that is left for regrouping a backlog by series, after reserving enough for the node,
-// for its fills (the samples that it takes from standbys), and for a burst of requests. own is this process's memory
-// limit, and exceeds shared if there is none. shared is the memory of the machine or the systemd slice. A node without
-// its own limit takes only a share of that, because Prometheus may need most of it.
+// spareMemory returns the memory that is left for regrouping a backlog by series. It reserves memory for the node
+// itself, for a burst of requests, and for finding samples that only a standby has (FillMaxBytes). own is this
+// process's memory limit, and shared is the memory of the machine or the systemd slice. If own exceeds shared, the node
+// has no limit of its own. It then takes at most a fifth of shared, because Prometheus may need most of it.
 func spareMemory(c *config.Config, own, shared int64) int64 {
 	const (
 		nodeBytes    = 192 * config.MiB

@@ -10,19 +10,19 @@ import (
 )
 
 // listRepairLoss keeps the cluster's list of gaps (periods of missing samples) in sync with the loss file, in which
-// `wal repair` records the samples that it could not save. Two cases need that: a repair below feature level 5, which
-// has no such list, could not add the gap itself, and `wal acknowledge` only removes the file. It checks periodically,
-// and returns once there is no such file and no gap is left to acknowledge.
+// `wal repair` records the samples that it could not save. It adds the gap if the repair could not, because the list
+// exists only from feature level 5 on. It acknowledges the gap after `wal acknowledge` has removed the file. It checks
+// periodically, and returns once there is no such file and no gap is left to acknowledge.
 func (s *Server) listRepairLoss(ctx context.Context) error {
 	for range loop.Ticks(ctx, upkeepInterval) {
 		loss, err := datadir.ReadLoss(s.Config().Storage.Path)
 		if err != nil || s.state.FeatureLevel() < fsm.Level5 {
-			continue // the status has logged a note that cannot be read
+			continue // the status logs a loss file that cannot be read
 		}
 		listed, _ := s.state.Gaps()
 		op := lossCommand(loss, s.dir.Identity().Name, listed)
 		if op == nil && loss.Entries == 0 {
-			return nil // only the repair of a stopped node writes a note
+			return nil // only the repair of a stopped node writes a loss file
 		}
 		if op == nil {
 			continue

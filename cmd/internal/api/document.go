@@ -364,10 +364,10 @@ type DestinationStatus struct {
 	LastDrops map[string]LastDrop `json:"last_drops,omitempty"`
 }
 
-// MissedAfterRename returns how many samples a destination would miss if it replaced another one under a new name. A
-// renamed destination counts as a new one, and receives only the samples that are accepted after it was added. backlog
-// is the old name's backlog. accepted and replayed are the new name's counters, so accepted-replayed samples have
-// arrived since the rename. The rest of the backlog is older, and only the old name has it.
+// MissedAfterRename returns how many samples a storage would miss after its destination was renamed. The new name
+// counts as a new destination, and receives only samples that were accepted after the rename. backlog is the old name's
+// backlog. accepted and replayed are the new name's counters, so accepted-replayed samples have arrived since the
+// rename. The rest of the backlog is older, and only the old name has it.
 func MissedAfterRename(backlog, accepted, replayed uint64) uint64 {
 	return backlog - min(backlog, accepted-replayed)
 }

@@ -68,8 +68,8 @@ type GapRefill struct {
 	Failure     string       `json:"failure,omitempty"`
 }
 
-// IsOwnFault reports whether highlander caused the gap by being unavailable or rejecting writes. This applies to a
-// group's gap, and to a destination's gap inherited from it. Any other gap may result from an operator's decision.
+// IsOwnFault reports whether highlander caused the gap by being unavailable or rejecting writes. That can be a whole
+// group's gap, or what remains of one at a single destination. Any other gap may result from an operator's decision.
 func (g *Gap) IsOwnFault() bool {
 	return g.ID != 0 && g.Group != "" && (g.Cause == fsm.CauseAway || g.Cause == fsm.CauseRejected)
 }
@@ -109,7 +109,7 @@ func (g *Gap) RefillText() string {
 	return strings.Join(sentences, " ")
 }
 
-// describe returns a sentence that reports whether the automatic refill is running, waiting or given up, and why. gap
+// describe returns a sentence that says that the automatic refill is running, or why it is waiting or was given up. gap
 // is how the sentence names the gap, such as "gap 3 at lts".
 func (r *GapRefill) describe(gap string) string {
 	reason, after := cmp.Or(refillTexts[r.Reason], string(r.Reason)), ""

@@ -24,9 +24,9 @@ func (g *Gap) IsNews(now time.Time) bool {
 	return g.State == GapOpen && now.Sub(g.FoundAt) < GapProblemFor
 }
 
-// IsProblem reports whether the status lists the gap as a problem: it is recent and open (see IsNews), and was caused
-// by highlander. Silent sources are a problem only while they are silent, and an operator who skips a backlog already
-// knows about the gap.
+// IsProblem reports whether the status lists the gap as a problem: it is open, has ended, and was found within the last
+// day. Two causes are exempt. Silent sources are a problem only while they are silent, and an operator who skips a
+// backlog already knows about the gap.
 func (g *Gap) IsProblem(now time.Time) bool {
 	return g.IsNews(now) && !g.Lasts() && g.Cause != fsm.CauseSilent && g.Cause != "skipped"
 }
@@ -113,10 +113,10 @@ type GapSummary struct {
 	Provisional int `json:"provisional"`
 }
 
-// SummarizeGaps counts the gaps of the state for the status. since is when the recording of gaps began. If it is 0, as
-// below feature level 5, the result is nil. An ongoing gap counts as a silent group, and any other gap without an ID as
-// provisional. NoneSince is the end of the newest missing time in the remaining gaps, or else since. Recent counts the
-// open ones found within the last day.
+// SummarizeGaps counts the gaps for the status. since is when the recording of gaps began; if it is 0, as below feature
+// level 5, the result is nil. An ongoing gap counts as a silent group, and any other gap without an ID as provisional.
+// Of the rest, Recent counts the open ones found within the last day, and NoneSince is where their newest missing part
+// ends. If nothing is missing, NoneSince is since.
 func SummarizeGaps(records []fsm.GapRecord, since int64, now time.Time) *GapSummary {
 	if since == 0 {
 		return nil
@@ -138,8 +138,8 @@ func SummarizeGaps(records []fsm.GapRecord, since int64, now time.Time) *GapSumm
 	return s
 }
 
-// clause returns the last clause of Document.Summary, with the most urgent fact about gaps. If there is none, it says
-// since when the data has no gaps, the more precisely the more recent that is.
+// clause returns the last clause of Document.Summary, with the most urgent fact about gaps. If nothing is urgent, it
+// says since when the data has no gaps: a time for today, a weekday and time for the last six days, or else a date.
 func (s *GapSummary) clause() string {
 	switch {
 	case s.Recent > 0:

@@ -19,8 +19,9 @@ type Overtaken struct {
 	DoneInSeconds float64 `json:"done_in_seconds,omitzero"`
 }
 
-// NewestFirstText describes the effect of newest_first: how fresh the storage is and which period is missing, or why
-// new samples are not sent first. It is empty if there is nothing to report.
+// NewestFirstText describes the effect of newest_first, the setting that sends new samples before the backlog. It says
+// how fresh the storage is and which period is still missing, and why the setting currently has no effect, if so. It is
+// empty if there is nothing to report.
 func (d DestinationStatus) NewestFirstText() (sentences string) {
 	if o := d.Overtaken; o != nil {
 		const layout = "Jan 2 15:04"

@@ -13,10 +13,10 @@ const (
 	groupsMax = 4096
 )
 
-// addCompared records the time in which a run has compared every group, with or without findings, and advances the
-// schedule. Only time counts in which a server of each group was scraping, and for which no more samples are expected.
-// A narrowed run records nothing. It also sets p.Delay, the largest lag of timestamps behind their scrapes, and adds
-// the keys of the compared groups to p.Groups. every is the time between scheduled runs.
+// addCompared adds the run's period to the compared time, with or without findings, and advances the schedule. It adds
+// only settled time in which every group had a server that was scraping. A narrowed run records nothing. It also sets
+// p.Delay, the largest lag of timestamps behind their scrapes, and adds the keys of the compared groups to p.Groups.
+// every is the time between scheduled runs.
 func (p *Proof) addCompared(r *Run, every time.Duration) {
 	if r.IsNarrowed || len(r.ByGroup) == 0 {
 		return

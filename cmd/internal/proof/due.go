@@ -16,10 +16,12 @@ func reachOf(every time.Duration) int64 {
 	return max(fsm.VerifyReach, 2*every).Milliseconds()
 }
 
-// advance moves the schedule forward past the run r. settledTo is the time before which r expects no more samples.
-// Nothing moves if r began after p.SettledTo and a scheduled run can still reach back that far, because the time in
-// between would never be checked. If samples were still on their way, AwaitedTo ends up after CheckedTo, which makes
-// Due repeat that part.
+// advance moves the schedule past the run r. settledTo is the time before which r expects no more samples, and every is
+// the time between scheduled runs.
+//
+// If r began after p.SettledTo, moving on would skip the time in between. So nothing moves, unless that time is too old
+// for a scheduled run to check anyway. If samples were still on their way, AwaitedTo ends up after CheckedTo, which
+// makes Due repeat that part.
 func (p *Proof) advance(r *Run, settledTo int64, every time.Duration) {
 	if p.CheckedTo != 0 && r.Period.From > p.SettledTo && r.Period.To-p.SettledTo < reachOf(every) {
 		return
@@ -35,9 +37,10 @@ func (p *Proof) advance(r *Run, settledTo int64, every time.Duration) {
 // Due returns the period that a scheduled run should check now, if any. known is the period from the start of the
 // cluster to the newest samples that should have arrived. every is the time between scheduled runs.
 //
-// The first run, or the first after a clock was ahead, checks the last interval of that length. Later runs continue at
-// SettledTo once the interval has passed. A run is due earlier if the last run saw samples that were still on their way
-// or, at feature level 7, if a refill has sent samples for a finding.
+// The first run, or the first after a clock was ahead, checks the end of known, for the length of every. Later runs
+// continue at SettledTo once that much time has passed. A run is due earlier if the last run saw samples that were
+// still on their way. At feature level 7 it is also due if a refill has sent samples for a finding; it then starts at
+// the end of the verified period if that is near, so that it extends that period.
 func (p *Proof) Due(now time.Time, known fsm.Period, every time.Duration) (due fsm.Period, isDue bool) {
 	length, oldest := every.Milliseconds(), known.To-reachOf(every)
 	due = fsm.Period{From: p.SettledTo, To: known.To}

@@ -23,9 +23,9 @@ func (p *Proof) Open() []fsm.ProofFinding {
 	})
 }
 
-// dismissedGaps returns the periods in which a group may be missing samples because of gaps that an operator has
-// acknowledged or skipped. Findings in these periods are no news. Each period is wider than its gap, because targets
-// are scraped at different moments, and timestamps may lag behind their scrapes by p.Delay.
+// dismissedGaps returns the periods in which the group with this key may be missing samples because of dismissed gaps.
+// The operator already knows about findings there. Each period is wider than its gap, because targets are scraped at
+// different moments, and timestamps may lag behind their scrapes by p.Delay.
 func (p *Proof) dismissedGaps(group uint64) (missing periods) {
 	for i := range p.gaps {
 		g := &p.gaps[i]
@@ -70,9 +70,9 @@ func appendParts(list []fsm.ProofFinding, f fsm.ProofFinding, parts periods) []f
 	return list
 }
 
-// covers reports whether the selection run includes everything that the selection other checks. Only such a run can
-// resolve a finding that other has found. Selectors are compared as text, so the result may be false for equivalent
-// ones.
+// covers reports whether a run with the first selection checks every series and server that a run with other checks.
+// Only then can it resolve the other run's findings. Selectors are compared as text, so the result may be false for
+// equivalent ones.
 func covers(run, other fsm.ProofSelection) bool {
 	switch {
 	case run.LacksServers && !other.LacksServers, run.IsSample && !other.IsSample, !isSubset(run.Ignore, other.Ignore):
@@ -174,7 +174,7 @@ func (p *Proof) addFinding(f fsm.ProofFinding, found periods) {
 // mergeFindings keeps the list of findings short. It merges findings that overlap or touch, and that have the same
 // group, selection, exactness and acknowledgement. Above findingsMax, it also merges the pair that loses the least
 // precision. If there was time between the two, the result is marked as not exact, so that acknowledging it does not
-// hide a later loss in that time. Releases below feature level 9 would misread that mark.
+// hide a later loss in that time. The mark is set only from feature level 9 on, because older nodes would misread it.
 func (p *Proof) mergeFindings() {
 	var merged []fsm.ProofFinding
 	slices.SortStableFunc(p.Unmended, func(a, b fsm.ProofFinding) int { return cmp.Compare(a.From, b.From) })

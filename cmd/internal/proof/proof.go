@@ -33,8 +33,8 @@ func Load(state *fsm.FSM, destination string) *Proof {
 	return p
 }
 
-// readGaps loads the gaps that affect the destination: its own and those of whole groups, as far as they still have
-// missing time.
+// readGaps loads into p.gaps the gaps that still have missing time at the destination: its own, and the gaps that all
+// destinations share.
 func (p *Proof) readGaps(state *fsm.FSM) {
 	gaps, _ := state.Gaps()
 	p.gaps = slices.DeleteFunc(gaps, func(g fsm.GapRecord) bool {

@@ -90,8 +90,9 @@ func (g *Group) awaitSources(now int64) {
 // scrapedBlur is how much the edges of Group.Scraped may differ between two runs over the same scrapes.
 const scrapedBlur = 10_000
 
-// withoutBreaks removes from findings the times within them at which no server was scraping. A report joins findings
-// across such a break, and no later run could resolve that part.
+// withoutBreaks splits findings around the breaks inside them: times at which no server of the group was scraping. The
+// report of verify joins findings across a break, but a later run resolves only time with scrapes, so that part would
+// stay open forever. Each break is widened by scrapedBlur, because two runs may see its edges differently.
 func (g *Group) withoutBreaks(findings []fsm.Period) (parts periods) {
 	breaks := periods{periods(g.Scraped).enclosure()}.without(g.Scraped...)
 	for _, f := range findings {
