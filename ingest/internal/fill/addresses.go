@@ -16,9 +16,10 @@ type split struct {
 // splits counts the scrapes that a source has split with the current one.
 type splits struct{ complementary, repeated uint8 }
 
-// detectSplitScrape checks whether another address has sent a part of this sample's scrape. It must be called before
-// the sample is recorded in its row. Once the target's next scrape begins, the finding is counted in that address's
-// splits, from which isAddressOfCurrent decides whether both addresses are one server.
+// detectSplitScrape checks whether the sample at time at belongs to a scrape that arrives partly from the current
+// source and partly from another IP address, and whether both have sent the same sample (g.split). When the target's
+// next scrape begins, the result is added to that address's counts, from which isAddressOfCurrent decides whether both
+// addresses are one server. It must be called before the sample is recorded in its row.
 func (t *Table) detectSplitScrape(r *row, from sourceID, at int64) {
 	g := t.targetOf(r)
 	if g.split.source != 0 && at > g.split.time { // a new scrape: all shards had time to send the last one
@@ -78,8 +79,8 @@ func (ss *sourceList) looksForAddresses() bool {
 	return ss.current != 0 && ss.source(ss.current).isUnnamed
 }
 
-// swapAddresses handles a switchover: if the new source was an address of the former source, the former source becomes
-// an address of the new one.
+// swapAddresses gives the former source the new source's counts of scrapes that the two have split between them. If
+// these counts showed both to be one server behind two IP addresses, that is then still known after the switchover.
 func (ss *sourceList) swapAddresses(former sourceID) {
 	if former != 0 && ss.current != 0 {
 		ss.source(former).splits = ss.source(ss.current).splits
@@ -97,8 +98,8 @@ func (ss *sourceList) reviewAddresses() {
 
 // admitBesideAddresses reports whether a sample stays in the request of a current source that also sends from other IP
 // addresses. All samples come from one server, so none can replace or contradict another, and only their order matters.
-// It writes the held samples before s, and keeps s if it is newer than the log's last sample or is a retry of that
-// sample.
+// It first writes the series' held samples that are older than s. It keeps s if s is newer than the log's last sample,
+// or is a retry of that sample.
 func (a *admission) admitBesideAddresses(r *row, s *inspected) bool {
 	a.applyHeld(r, s.Time, &s.Reading, a)
 	if s.Time <= r.last {

@@ -72,8 +72,9 @@ func (t *Table) Inspect(b Body) (needsStandbys bool) {
 	return needsStandbys || t.hasAddresses
 }
 
-// inspectCounter learns from a counter sample of the current source whether the target was reset, whether the clocks
-// disagree, and whether the series is really a gauge.
+// inspectCounter learns from a counter sample of the current source whether the target was reset, and whether the
+// clocks disagree. If the series only has a counter-like name such as `…_count` (mayBeGauge), and has fallen since the
+// same source's previous value, it also checks whether the series is really a gauge.
 func (t *Table) inspectCounter(r *row, s wire.Reading) {
 	t.compareValues(r, t.current, s)
 	// If this sample shows that a `…_count` is a gauge, that must be known before the hole before the sample is judged.
@@ -184,9 +185,9 @@ func (t *Table) advanceClock(b Body) {
 	}
 }
 
-// recordUntracked records that the log has a series without a row, so that no older sample is filled once the series
-// gets a row. This happens if the table had no memory for the row. unknownUpTo is one such bound for all series whose
-// last sample the table does not know.
+// recordUntracked handles series i of a body that goes into the log although the table had no memory for its row. It
+// raises unknownUpTo, the newest time that the log may have for any series unknown to the table. If the series gets a
+// row later, no older sample is then filled, which would be out of order.
 func (t *Table) recordUntracked(b Body, i int) {
 	if s := &b.Series[i]; isTracked(s) {
 		t.unknownUpTo = max(t.unknownUpTo, min(s.Counts.MaxTime, b.Believed))

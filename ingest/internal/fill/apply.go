@@ -17,8 +17,10 @@ func (t *Table) applyHeld(r *row, upTo int64, next *wire.Reading, a *admission) 
 	}
 }
 
-// judgeOrder drops a held sample that cannot be the next one of its series in the log: it is or may be out of order, it
-// would end a series that is not live, or it would make a counter fall. Otherwise its outcome is undecided.
+// judgeOrder drops a held sample that cannot be the next one of its series in the log: it is out of order, it would end
+// a series that is not live, or it would make a counter fall. If the table knows no logged sample of the series, it
+// drops a standby's sample that is older than the table, which may be out of order too. Otherwise the outcome is
+// undecided.
 func (t *Table) judgeOrder(r *row, h *held) outcome {
 	from := t.held.sourceOf(h)
 	switch {
@@ -113,7 +115,8 @@ func (t *Table) judgeByNeighbours(r *row, h *held, next *wire.Reading) outcome {
 
 // isPostponedNeeded reports whether a postponed sample of the current source must be written. sc is its scrape, or nil.
 // The sample may be dropped only if that scrape is skipped and is not a good one: a stale marker in a good scrape
-// really ends its series. If sc has no verdict yet, it may get one here.
+// really ends its series. If sc has no verdict yet, it is judged first, unless earlier scrapes may still be in a late
+// shard.
 func (t *Table) isPostponedNeeded(r *row, sc *scrape) bool {
 	if sc != nil && sc.verdict == open && !t.mayHaveUnseenScrapes(r, sc) { // a later scrape had its verdict first
 		t.judgeBefore(t.targetOf(r), sc.time+1)
@@ -128,7 +131,9 @@ func (t *Table) lacks(r *row, sc *scrape) bool {
 	return sc.verdict == taken && sc.time > r.last && !t.held.contains(r, sc.time, isOfScrape)
 }
 
-// replacesLostSample reports whether one series needs a standby's scrape that the rest of its target does not need.
+// replacesLostSample reports whether one series needs its sample from the standby's skipped scrape sc, because the
+// series is missing from a taken scrape within an interval of sc. sc must also fit into the resulting hole. next is the
+// current source's next sample, or nil.
 //
 // Suppose that the current source restarts after sending only one of two shards. The log has its scrape of 10:00:00, so
 // the standby's scrape of 10:00:03 is skipped. But the series of the unsent shard have a hole there, which only their
@@ -167,10 +172,12 @@ func (t *Table) endOfHole(g *target, after int64, next *wire.Reading) int64 {
 	return until
 }
 
-// precedesHandover reports whether a held sample with the exporter's timestamp is the last of a run of fills.
+// precedesHandover reports whether to write the held sample h as the last fill of a series, before the current source
+// takes the series over again with the sample next. It is for series whose timestamps the exporter sets. The same
+// standby must have filled the previous sample, a counter must not fall, and h must not be too close to next.
 //
-// While the current source lacked cAdvisor, the standby's samples were filled. Now the current source resumes with the
-// sample next. The standby's last sample was not due yet, and dropping it would leave a hole.
+// Suppose that a standby's cAdvisor samples were filled while the current source lacked that target. When the current
+// source resumes, the standby's last sample is not due yet, and dropping it would leave a hole.
 func (t *Table) precedesHandover(r *row, h *held, next wire.Reading) bool {
 	isBeingFilled := r.isLiveBy(t.held.sourceOf(h)) && r.has(isFilled)
 	if !isBeingFilled || r.has(isRule) {
@@ -182,8 +189,9 @@ func (t *Table) precedesHandover(r *row, h *held, next wire.Reading) bool {
 	return next.Time-h.time >= t.distanceBefore(t.intervalOf(r))
 }
 
-// liesBetween reports whether a held sample without a scrape fits between two samples of the current source, in both
-// time and value. The current source may have skipped an evaluation of its rules, for example.
+// liesBetween reports whether a held sample that belongs to no scrape fills a hole between the current source's last
+// sample in the log and its next sample. The current source may have skipped an evaluation of its rules, for example.
+// The held sample must not be in the same round as either neighbour, and its value must lie between their values.
 func (t *Table) liesBetween(r *row, h *held, next wire.Reading) bool {
 	g := t.targetOf(r)
 	step := t.intervalOf(r)

@@ -118,7 +118,9 @@ func (t *Table) expectsScrapeBefore(id ownScrape) bool {
 	return slices.ContainsFunc(g.sources, isOnTime) && t.standbyMayYetSend(g, next.last.time, id.time)
 }
 
-// inspectedScrapes returns the scrapes of the inspected request that may have been good, each once.
+// inspectedScrapes returns the scrapes of the inspected request that appear to have succeeded, each once. These are the
+// scrapes for which it has an ordinary value of a scraped series. Reports do not count, because a failed scrape has
+// them too.
 func (t *Table) inspectedScrapes() (list []ownScrape) {
 	seen := make(map[ownScrape]bool)
 	for i := range t.inspected {
@@ -200,9 +202,10 @@ func (t *Table) awaitsFormer(name string) bool {
 	return slices.ContainsFunc(t.inspected, func(s inspected) bool { return t.expectsSampleOf(former, &t.rows[s.row]) })
 }
 
-// expectsSampleOf reports whether the former source probably still has a sample of this series on its way: its last
-// taken scrape lacks the series, and its shard has sent nothing later. If that scrape was good, it must also be
-// incomplete. The new source's sample should then wait, or the missing sample would be out of order.
+// expectsSampleOf reports whether the former source probably still has a sample of this series on its way. The new
+// source's sample should then wait, or the missing sample would be out of order. A sample is expected if the series is
+// missing from the former source's last taken scrape, and no later sample of it is held from that source. If that
+// scrape was good, it must also be incomplete. If it failed, the series must still lack its stale marker.
 func (t *Table) expectsSampleOf(former sourceID, r *row) bool {
 	g := t.targetOf(r)
 	if !r.has(isScraped) || r.has(isReport) {

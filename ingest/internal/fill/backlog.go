@@ -30,7 +30,8 @@ func (u upTimes) hasCaughtUp(round int64) bool {
 // skew guard, the log may have samples that the table does not know.
 func (t *Table) oldUpTo() int64 { return t.unknownUpTo + t.Guard.Milliseconds() }
 
-// recordUpTimes adds the `up` samples of a request to u.
+// recordUpTimes adds the timestamps of a request's `up` samples to u. It sets u.hasOld if one is older than the table,
+// and extends u.recent by the others. Together they show whether the source is sending a backlog, and has caught up.
 func (t *Table) recordUpTimes(u *upTimes, b Body) {
 	for i := range b.Series {
 		if !b.Series[i].IsUp() || !isTracked(&b.Series[i]) {
@@ -47,9 +48,10 @@ func (t *Table) recordUpTimes(u *upTimes, b Body) {
 	}
 }
 
-// recordUpsOfStandby records the `up` samples of a standby's request. It must be called before the request's samples
-// are held. If they show that the standby is sending an old backlog, and some of that backlog may be held already, the
-// table asks for the buffer to be read again; see NeedsRereading.
+// recordUpsOfStandby records the times of `up` in the request of a standby that is not known to be a replica. They may
+// show that the standby is sending a backlog, which should stay in the buffer instead of being held. If earlier
+// requests of that backlog are held already, it sets NeedsRereading, so that the caller starts over. It must be called
+// before the request's samples are held.
 func (t *Table) recordUpsOfStandby(from sourceID, b Body) {
 	if t.isReplica(from) {
 		return
@@ -65,9 +67,9 @@ func (t *Table) recordUpsOfStandby(from sourceID, b Body) {
 // NeedsRereading reports whether the caller should call ForgetHeld, and pass the buffered requests to Hold again.
 func (t *Table) NeedsRereading() bool { return t.needsRereading }
 
-// backlogUpTo returns the time up to which a standby's samples are left in the buffer instead of being held, or never.
-// This applies to a standby that may have been a replica before the table was built, but has not been recognized as
-// one: the current source may have delivered that period already.
+// backlogUpTo returns the time up to which a standby's samples are left in the buffer instead of being held, or never
+// if all may be held. Samples older than the table are left there if the standby may be a replica but is not yet
+// recognized as one. The table cannot tell whether the current source has already delivered that period.
 func (t *Table) backlogUpTo(from sourceID) int64 {
 	if t.isReplica(from) || !t.mayBeFormerReplica(from, t.source(from).ups) {
 		return never
@@ -75,8 +77,9 @@ func (t *Table) backlogUpTo(from sourceID) int64 {
 	return t.oldUpTo()
 }
 
-// hasWaitedInVain reports whether a held sample's source has not caught up within minutes. It may never send again, and
-// its samples must not stay in the table forever.
+// hasWaitedInVain reports whether to give up a held sample whose source is sending a backlog and has not been
+// classified yet. That is so once the sample is overdue by more than startMax (5 minutes). The source may never send
+// again, and its samples must not stay in the table forever.
 func (t *Table) hasWaitedInVain(from sourceID, d delay) bool {
 	return d.overdue > startMax && t.backlogUpTo(from) != never
 }

@@ -52,7 +52,7 @@ func (c *Comparison) LooksOlder() bool { return c.LackedRules.Count+c.StoppedMet
 type Difference struct {
 	Count int
 	For   time.Duration // for how long the oldest one has differed; 0 for renamed targets
-	Names []string      // the first namesMax in order; for targets, those of their jobs
+	Names []string      // the first namesMax in order; for targets, the names of their jobs
 }
 
 // OwnTarget is a job in which each of two sources has one target of its own.
@@ -70,8 +70,9 @@ func (d *Difference) add(name string, lasts int64) {
 	}
 }
 
-// Compare compares each standby with the current source. A standby that has shared no target with it for a long time
-// stops counting as a replica. horizon is Horizon.Usual.
+// Compare compares each standby's targets and metrics with the current source's. It also updates which standbys count
+// as replicas: one whose targets are merely renamed becomes a replica, and one that has shared no target for a long
+// time stops being one. horizon is the sample time up to which the current source has sent everything.
 func (t *Table) Compare(horizon int64) (list []Comparison) {
 	for i := range t.sources {
 		if standby := sourceID(i + 1); standby != t.current {
@@ -129,9 +130,10 @@ func (t *Table) compareWith(standby sourceID, horizon int64) (Comparison, overla
 	return c.Comparison, c.overlap
 }
 
-// sortTarget compares a shared target immediately, and sets an unshared target aside for compareUnshared. A target that
-// the two sources scrape under different labels is counted once, as renamed. Along the way, it collects the fields of
-// c.overlap, which show whether the standby is a replica.
+// sortTarget classifies a target by which of the two compared sources scrape it. If both or neither do, it counts their
+// missed scrapes immediately. If they scrape it under different labels, it is counted once, as renamed. If only one has
+// it, it is set aside for compareUnshared. sortTarget also collects c.overlap, which shows whether the standby is a
+// replica, and sets BucketsDiffer if the standby recently had buckets that the current source does not have.
 func (c *comparing) sortTarget(g *target) {
 	ofCurrent := g.presenceOf(c.current)
 	ofStandby := g.presenceOf(c.standby)
@@ -185,9 +187,9 @@ func (c *comparing) unsharedOf(job string) *unsharedOfJob {
 	return c.unshared[job]
 }
 
-// compareUnshared compares the targets of a job that only one source has. A target that the other source has never had
-// may be the server's own; see OwnTarget. If two replicas each have exactly one such target in the job, the two are
-// recorded as a pair in OwnTargets. All other targets are checked for missed scrapes.
+// compareUnshared compares the targets of a job that only one of the two sources has. Each server may scrape itself
+// under its own host name. So if two replicas each have exactly one target in the job that the other has never had, the
+// two are recorded as a pair in OwnTargets. All other targets are checked for missed scrapes.
 func (c *comparing) compareUnshared(job string, targets *unsharedOfJob) {
 	var own, other *target
 	if c.Kinship == Replica {
@@ -284,8 +286,10 @@ func (g *target) lackOf(own, other presence, horizon, now int64) (lasts int64, i
 	return min(now, other.good+interval) - max(own.good+interval, other.since), true
 }
 
-// compareMetrics looks for signs that the standby has a different configuration. It ignores a rule whose results began
-// with a failed scrape of the current source, or shortly before it: that rule may count the targets that are down.
+// compareMetrics looks for signs that the standby has missed a reload: recording rules that only the current source
+// sends (LackedRules), and metrics of shared targets that only the standby still sends (StoppedMetrics). It ignores
+// differences that the current source's failed scrapes since c.failingFrom can explain. For example, a rule that counts
+// the targets that are down has results only on the server that cannot reach them.
 func (c *comparing) compareMetrics() {
 	for i := range c.metrics.list[1:] {
 		m := &c.metrics.list[i+1]
@@ -320,8 +324,9 @@ func (t *Table) SlowestJob() (job string, interval time.Duration) {
 	return job, interval
 }
 
-// Disordered describes the targets that get no fills, because the sources' counters contradict their timestamps. It
-// leaves out those on localhost, which are different for each server. horizon is Horizon.Usual.
+// Disordered returns the number and the jobs of the targets that get no fills, because the sources' counters contradict
+// their timestamps. It leaves out targets on localhost, which are different for each server. horizon is the sample time
+// up to which the current source has sent everything.
 func (t *Table) Disordered(horizon int64) (d Difference) {
 	for i := range t.targets.list {
 		if g := &t.targets.list[i]; !g.isLocal && t.blamesClocks(g, horizon) {

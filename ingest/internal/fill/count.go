@@ -106,8 +106,9 @@ func (t *Table) outcomeOfPast(r *row, from sourceID, s wire.Sample) standby.Outc
 	return standby.TooLate
 }
 
-// outcomeOfAlert returns the outcome of a replica's alert, which is never held. The sample is covered if the log shows
-// the alert in the same state. Otherwise it counts as withheld.
+// outcomeOfAlert returns the outcome under which to count a replica's sample of an ALERTS series. Such samples are
+// never stored. The sample is covered if the log shows the alert in the same state, active or resolved, and otherwise
+// counts as withheld.
 func (t *Table) outcomeOfAlert(r *row, s wire.Sample) standby.Outcome {
 	reach := cmp.Or(2*t.intervalOf(r), holes.PresumedInterval) // the current source's next result may be on its way
 	bothFire := r.isLive() && holes.Covers(s.Time-r.last, reach)
@@ -159,8 +160,9 @@ func (t *Table) countForStatus(r *row, o standby.Outcome) {
 // Withheld describes the samples that were recently withheld.
 func (t *Table) Withheld() Withheld { return t.withheld.last }
 
-// endWithheldPeriod summarizes the outcomes that were counted since the last run of Expire into the result of Withheld,
-// and resets the counts. If nothing was counted, the previous result stays.
+// endWithheldPeriod computes the result of Withheld from the outcomes counted since the last run of Expire, and resets
+// the counts. It finds the share of withheld samples, their most frequent reason, and the job and the metric that have
+// most of them. If nothing was counted, the previous result stays.
 func (t *Table) endWithheldPeriod() {
 	var all, withheld uint64
 	w := Withheld{Reason: standby.RenamedTarget}

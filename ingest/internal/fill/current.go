@@ -111,7 +111,8 @@ func (a *admission) judgeIfPossible(r *row, g *target, sc *scrape, s *inspected)
 
 // admitFailure reports whether `up` = 0 or a stale marker stays in its request, if its scrape has failed or may have
 // failed. If only the current source cannot reach the target, storing these samples would show an outage that did not
-// happen.
+// happen. So the sample is postponed while a standby may still contradict the failure, or already has. It stays if the
+// scrape is taken, or if it is a marker of a series that no fill will continue or end.
 func (a *admission) admitFailure(r *row, g *target, sc *scrape, s *inspected) (isKept bool) {
 	switch sc.verdict {
 	case taken:
@@ -141,9 +142,10 @@ func (a *admission) admitFailure(r *row, g *target, sc *scrape, s *inspected) (i
 	return !isHeld
 }
 
-// settlesUpTo returns the time before which a sample of the current source settles the held samples of its series. That
-// is usually the sample's own time. If the sample is so late that fills have replaced its scrape, the series gets those
-// fills too.
+// settlesUpTo returns the time before which the held samples of a series must be written or dropped, now that the
+// current source's sample s of scrape sc has arrived. That is usually the time of s. But if s is so late that fills
+// have replaced its good scrape, the time is extended past those fills, so that this series gets them like the rest of
+// its target.
 func (a *admission) settlesUpTo(r *row, g *target, sc *scrape, s *inspected) int64 {
 	switch {
 	case sc.verdict != skipped, sc.state != good:
@@ -177,8 +179,9 @@ func (t *Table) judgeBeforeReport(g *target, own *scrape) {
 	own.state = unknown
 }
 
-// needsSkippedScrape reports whether a series needs its sample from a scrape that was replaced by another source's
-// scrape.
+// needsSkippedScrape reports whether a series needs its sample from own, a skipped scrape of the current source. A live
+// series does if it is missing from another source's next scrape in the log, and own is not in the same round as its
+// last sample. Any other series does unless the log has a later scrape of another source.
 //
 // Suppose that server a dies after sending one of two shards, so half of its last scrape is in the log. After the
 // switchover, b's scrape of that round is skipped, except for the series that a never sent.
@@ -191,13 +194,15 @@ func (t *Table) needsSkippedScrape(r *row, own *scrape) bool {
 	return lacked != nil && lacked.source != t.current && !g.isTooSoon(r, own)
 }
 
-// isTooSoon reports whether a scrape is so close to the newest sample of a series that it cannot replace a later
-// scrape.
+// isTooSoon reports whether sc is less than half an interval after the newest logged sample of a live series. The
+// series then already has a sample for that round, and sc cannot stand in for a later scrape that the series lacks.
 func (g *target) isTooSoon(r *row, sc *scrape) bool {
 	return r.isLive() && holes.IsSameRound(sc.time-r.last, g.interval())
 }
 
-// replacedUntil returns the time before which other sources' scrapes replace a skipped scrape of the current source.
+// replacedUntil returns the end of the period in which other sources' scrapes replace own, a skipped scrape of the
+// current source. The period includes the newest taken scrape of another source, but ends at the current source's next
+// taken scrape if that comes first. The end is exclusive.
 func (t *Table) replacedUntil(g *target, own *scrape) int64 {
 	end := max(own.time, g.newestOfOthers+1)
 	if next := g.after(own.time+1, func(sc *scrape) bool { return sc.source == t.current && sc.verdict == taken }); next != nil {
@@ -206,12 +211,12 @@ func (t *Table) replacedUntil(g *target, own *scrape) int64 {
 	return end
 }
 
-// mayHaveUnseenScrapes reports whether the current source may have scrapes before this one that are still in other
-// shards.
+// mayHaveUnseenScrapes reports whether the current source may have scrapes before own that are still queued in other
+// shards. If so, the time before own only looks like a hole, and must not be filled yet. r is the series through which
+// own has become known.
 //
 // While a server catches up after an outage, its shards are minutes apart. A series that began at 10:05 may be the
-// first that its shard sends of the target. It shows nothing about the scrapes from 10:00 to 10:05, so that period must
-// not be filled yet.
+// first that its shard sends of the target. It shows nothing about the scrapes from 10:00 to 10:05.
 func (t *Table) mayHaveUnseenScrapes(r *row, own *scrape) bool {
 	g := t.targetOf(r)
 	last := g.before(own.time, isTaken)
@@ -228,9 +233,10 @@ func (t *Table) mayHaveUnseenScrapes(r *row, own *scrape) bool {
 	return !t.knowsAllScrapes(g, last.time, t.evidenceSince(r, own))
 }
 
-// evidenceSince returns the time from which a series would have been in each scrape of its target, up to this one. The
-// series' shard sends in order, so it would have revealed any scrape after that time. It shows nothing about earlier
-// scrapes.
+// evidenceSince returns the time since which a series is known to have existed, at the latest the time of own, its
+// present scrape. That is its last sample in the log, unless the series has ended while its target was up, or its
+// oldest held sample if that is earlier. Its shard sends in order, so the series would have revealed any scrape of the
+// current source between that time and own. It shows nothing about earlier scrapes.
 func (t *Table) evidenceSince(r *row, own *scrape) int64 {
 	since := own.time
 	end := t.targetOf(r).find(r.lastBy, r.last)
@@ -261,8 +267,9 @@ func (t *Table) knowsAllScrapes(g *target, from, until int64) bool {
 	return true
 }
 
-// hasSeriesAheadOfUp reports whether the current source has sent samples of a new target from before a scrape, but no
-// `up` yet. The shard of `up` will show to which scrapes they belong.
+// hasSeriesAheadOfUp reports whether the current source has sent no `up` of a target yet, but has sent samples from
+// before own that match no real scrape. These samples may belong to earlier scrapes whose `up` is still in a late
+// shard.
 func (t *Table) hasSeriesAheadOfUp(g *target, own *scrape) bool {
 	isUnplaced := func(sc scrape) bool { return sc.source == t.current && !sc.has(isReal) }
 	return g.presenceOf(t.current).newest() == never && slices.ContainsFunc(g.scrapes[:g.search(own.time)], isUnplaced)

@@ -62,7 +62,8 @@
 //   - renamed target: one that the current source scrapes under other labels. An extra target is one it does not have.
 //   - sketch: a small sample of a target's metric names, used to recognize the target under other labels.
 //   - place: to assign a series to a target. Siblings are targets with the same job and instance.
-//   - scraped series: one whose timestamps are those of its target's scrapes. A rule is a recording rule's result.
+//   - scraped series: one that has the timestamps of its target's scrapes. A rule is a recording rule's result.
+//   - target info: the metric target_info, which the OpenTelemetry Collector adds to every scrape, even a failed one.
 //   - presence: when one source has scraped one target, according to `up`.
 //   - step: the interval of a target or series, as measured from the distances between its samples.
 //   - moment: a timestamp together with a source. Few targets are scraped at the same moment.

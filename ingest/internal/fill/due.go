@@ -20,8 +20,9 @@ type heldOfTarget struct {
 	hasOwn         bool  // one is of the current source; see hasExpiredOwn
 }
 
-// countHeld counts a held sample for its target. The target's summary lets Release skip the target while none of its
-// held samples can be due.
+// countHeld adds a held sample to its target's summary, g.held: the number of held samples, their earliest time, the
+// earliest stale marker, and whether one is a postponed sample (hasOwn). The summary lets Release skip the target while
+// none of its held samples can be due.
 func (t *Table) countHeld(g *target, h *held) {
 	rq := &t.held.requests[h.request]
 	if g.held.count == 0 {
@@ -35,7 +36,8 @@ func (t *Table) countHeld(g *target, h *held) {
 	g.held.count++
 }
 
-// moveHeld moves the counts of a series' held samples to its new target.
+// moveHeld updates the summaries of held samples in two targets, when a series moves from one to the other. The samples
+// themselves stay in the series' ring.
 func (t *Table) moveHeld(r *row, from, to *target) {
 	for at := r.held; at != 0; {
 		h := &t.held.samples[at]
@@ -54,8 +56,9 @@ func (t *Table) removeOldest(r *row) {
 	t.held.removeOldest(r)
 }
 
-// dueUpTo returns the time up to which held samples with the given scrape interval are due. The current source's
-// matching scrape begins at most half an interval later, and takes a part of an interval.
+// dueUpTo returns the time up to which held samples with the given scrape interval are due. That is the horizon, minus
+// half an interval by which the current source's matching scrape may begin later, minus up to half an interval, but at
+// most 30 s, for the duration of that scrape.
 func (h Horizon) dueUpTo(interval int64) int64 {
 	return h.Usual - min(interval, interval/2+holes.PresumedInterval/2)
 }

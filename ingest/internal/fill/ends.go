@@ -14,8 +14,10 @@ const (
 	trueEnd
 )
 
-// judgeEnd judges a stale marker that is the oldest held sample of a scraped series. sc is its scrape, and next is the
-// current source's next sample. Both may be nil.
+// judgeEnd decides whether the stale marker h, the oldest held sample of a scraped series, really ends the series. The
+// result is trueEnd if it must be written, falseEnd if it can be dropped, and trueUnlessContinued if that depends on
+// whether the current source continues the series. sc is its scrape, and next is the current source's next sample. Both
+// may be nil.
 func (t *Table) judgeEnd(r *row, h *held, sc *scrape, next *wire.Reading) end {
 	switch {
 	case t.judgeOrder(r, h).isDecided():
@@ -59,15 +61,15 @@ func (t *Table) judgeSkippedEndOfStandby(r *row, h *held, sc *scrape) end {
 		return falseEnd
 	case sc.state == good:
 		return trueUnlessContinued
-	case t.holdsOwnEnd(r, t.held.sourceOf(h)), t.hasTakenEnd(r, h, nil): // there is a better marker than that of a failure
+	case t.holdsOwnEnd(r, t.held.sourceOf(h)), t.hasTakenEnd(r, h, nil): // a better marker is held
 		return falseEnd
 	}
 	return trueUnlessContinued
 }
 
-// endsUnfollowed reports whether the current source has ended a target with a stale marker, and no good scrape of a
-// standby will be stored after it. A standby's scrape may have contradicted the marker just before the target stopped
-// responding, or before the target's new labels appeared.
+// endsUnfollowed reports whether the current source has ended a target's `up` with a stale marker, and no good scrape
+// from the time of the postponed sample h on will be stored. Waiting for a replacement of h is then pointless. This
+// happens if a standby's scrape contradicted h just before the target stopped responding, or got new labels.
 func (t *Table) endsUnfollowed(g *target, h *held) bool {
 	isRenamed := g.renamedAt >= h.time-g.interval() // then the scrapes without a verdict will be skipped too
 	mayFollow := func(sc *scrape) bool {
@@ -112,18 +114,19 @@ func (t *Table) hasEnded(g *target, sc *scrape, h *held) bool {
 	return last.state == failed || currentWentOnWithout
 }
 
-// holdsOwnEnd reports whether a stale marker is held from the source that last wrote the series. It returns false if
-// that source is besides. That source's marker is the better one to end the series, so a marker from the failed scrape
-// of besides is not needed.
+// holdsOwnEnd reports whether the table holds a stale marker from the source that last wrote the series, unless that
+// source is besides. The caller has a marker from a failed scrape of besides, and does not need it if the series' last
+// writer ends the series itself.
 func (t *Table) holdsOwnEnd(r *row, besides sourceID) bool {
 	return r.lastBy != besides && t.held.contains(r, forever, func(h *held) bool {
 		return h.kind == wire.StaleMarker && t.held.sourceOf(h) == r.lastBy
 	})
 }
 
-// isOvertakenEnd reports whether a stale marker belongs to a filled scrape, or is from the current source and precedes
-// a filled scrape. A series that has ended gets no later sample that would apply the verdict. So Release decides about
-// such a marker without waiting until it is due.
+// isOvertakenEnd reports whether the held sample h is a stale marker that the fills have already reached: its scrape sc
+// is itself a fill, or sc is the current source's and the next taken scrape is a fill. Verdicts are usually applied
+// when a series' next sample arrives, but a series that has ended gets none. So Release decides about such a marker
+// without waiting until it is due.
 func (t *Table) isOvertakenEnd(g *target, sc *scrape, h *held) bool {
 	if h.kind != wire.StaleMarker {
 		return false
@@ -135,9 +138,10 @@ func (t *Table) isOvertakenEnd(g *target, sc *scrape, h *held) bool {
 	return next == sc || sc.source == t.current
 }
 
-// leavesOpen reports whether the log shows a target as down while one of its series, last written by from, is still
-// live. The failed scrape is from another source, which may never have had the series. So only a stale marker of from
-// can end the series.
+// leavesOpen reports whether a series that from wrote last is still live in the log, although all taken scrapes of its
+// target since then have failed, and there is at least one. A failed scrape ends only the series that its own source
+// had, so this series still needs a stale marker of from. `up` and the reports continue during an outage, and never
+// count.
 func (g *target) leavesOpen(r *row, from sourceID) bool {
 	if !r.isLiveBy(from) || r.has(isUp|isReport) {
 		return false
@@ -145,8 +149,9 @@ func (g *target) leavesOpen(r *row, from sourceID) bool {
 	return g.after(r.last+1, isTaken) != nil && g.after(r.last+1, isTakenAndGood) == nil
 }
 
-// hasTakenEnd reports whether another scrape's stale marker ends a series instead of the held marker h, so that the
-// series ends together with those in other shards.
+// hasTakenEnd reports whether the held stale marker h is unnecessary because another marker ends its series: the
+// current source's next sample, or a held marker of a taken scrape at most an interval later. That marker is preferred,
+// so that the series ends at the same time as the series in other shards.
 func (t *Table) hasTakenEnd(r *row, h *held, next *wire.Reading) bool {
 	g := t.targetOf(r)
 	if sc := g.find(t.held.sourceOf(h), h.time); sc != nil && sc.has(endsTarget) {

@@ -18,8 +18,9 @@ type occasion struct {
 	horizon   *Horizon      // set by Release, which alone can let a sample wait
 }
 
-// judgeOn returns the outcome of a held sample by the rules for the occasion: those of Release if it has a horizon, and
-// otherwise those that never let a sample wait.
+// judgeOn returns the outcome of a held sample. During Release, on.horizon is set, and the sample may be told to wait.
+// Otherwise the decision cannot wait, as when the current source's next sample is being admitted, and the held sample
+// is written or dropped.
 func (t *Table) judgeOn(on *occasion, r *row, h *held) outcome {
 	if on.horizon != nil {
 		return t.judgeAtHorizon(r, h, *on.horizon)
@@ -68,8 +69,9 @@ func (t *Table) isReplacedInLog(r *row, h *held, next *wire.Reading) bool {
 	return next != nil && !holes.IsHole(next.Time-h.time, t.usualIntervalOf(r))
 }
 
-// hasStandIn reports whether the newest sample of a series in the log is from another source, and either makes the
-// current source's sample s out of order or is close enough to replace it.
+// hasStandIn reports whether another source's sample in the log can take the place of the current source's sample s. It
+// can if it is the newest sample of the series, and is not older than s or leaves no hole before s. An older stale
+// marker can replace only another stale marker.
 func (t *Table) hasStandIn(r *row, s wire.Sample) bool {
 	switch {
 	case r.last == never, r.lastBy == t.current:
@@ -123,14 +125,16 @@ func (t *Table) judgeUnreplaced(r *row, h *held, hasCandidate bool, on *occasion
 	return write(isNotReplaced)
 }
 
-// mayLeaveOut reports whether a sample of the current source may be left out when its scrape is skipped. Around a
-// switchover, the former source's scrape replaces it as a whole, without a check of each series.
+// mayLeaveOut reports whether a sample of the current source may be left out when its scrape is skipped. It may if the
+// log has another source's sample of the series in its place. It also may if it is at most 1.5 intervals after the
+// former source's newest sample (formerClock): around a switchover, that source's scrape replaces it as a whole,
+// without a check of each series.
 func (t *Table) mayLeaveOut(r *row, s wire.Sample) bool {
 	return t.hasStandIn(r, s) || !holes.IsHole(s.Time-t.formerClock, t.usualIntervalOf(r))
 }
 
-// recordExchange records that the fills of a series in this call must be written, because they replace a sample of the
-// current source. The caller may abandon other fills when it runs out of time.
+// recordExchange marks the series' latest fill in t.fills, if it has one, as replacing a sample of the current source
+// that was left out. The caller of Admit may abandon other fills when it runs out of time, but must write this one.
 func (t *Table) recordExchange(r *row) {
 	if at, ok := t.lastFills[r]; ok {
 		t.fills[at].IsReplacement = true

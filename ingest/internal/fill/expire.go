@@ -141,7 +141,8 @@ func (t *Table) ageTargets() {
 	}
 }
 
-// continueCompaction does the next step of removing the expired rows.
+// continueCompaction does the next step of removing the expired rows. Moving a row changes its slot in the index, so an
+// index that is being rebuilt is completed first.
 func (t *Table) continueCompaction() {
 	if isIndexed := t.continueIndex(rowsPerStep); !isIndexed { // rows can move only within one index
 		return

@@ -34,8 +34,10 @@ func (g *target) followsOwnGoodScrape(sc *scrape) bool {
 	return last != nil && last.source == sc.source && last.state == good
 }
 
-// mustEndItsFills reports whether a standby's failed scrape must end the series that its fills have continued, because
-// no other source takes them over.
+// mustEndItsFills reports whether a standby's failed scrape sc must be stored, after its good scrapes were stored as
+// fills. Its stale markers are needed to end the filled series, unless another source takes them over: the current
+// source, whose previous scrape was good, scrapes again within an interval, or another source has a good scrape around
+// that time.
 func (t *Table) mustEndItsFills(g *target, sc *scrape) bool {
 	interval := g.interval()
 	own := g.before(sc.time, isOf(t.current))

@@ -104,8 +104,10 @@ func (t *Table) risksFall(r *row, h *held, sc *scrape, next *wire.Reading) bool 
 	return g.judgeFall(h.reading(), *next, usedReset) > fallByReset
 }
 
-// mayProveGauge reports whether a held sample of a taken scrape would fall, in a series that may be a gauge. The
-// previous sample may have been a spike, which the current source's next sample will show.
+// mayProveGauge reports whether a held sample of a taken scrape should wait for the current source's next sample. It
+// should if it is lower than the current source's last value without a clear reset, in a series such as `…_count` that
+// may be a gauge. If the next sample shows that the series is a gauge, the fall is harmless, and the held sample can be
+// stored.
 func (t *Table) mayProveGauge(r *row, h *held, sc *scrape) bool {
 	if !r.has(mayBeGauge) || sc.verdict != taken {
 		return false

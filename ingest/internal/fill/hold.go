@@ -52,7 +52,7 @@ const walkMax = 1024
 // Held returns the number of held samples.
 func (t *Table) Held() int { return t.held.count }
 
-// Holders yields the requests that have held samples.
+// Holders yields the requests that contain held samples, and from which fills may therefore still be taken.
 func (t *Table) Holders() iter.Seq[Holder] {
 	return func(yield func(Holder) bool) {
 		for i := range t.held.requests {
@@ -90,9 +90,10 @@ func (t *Table) Hold(b Body, source string, item *standby.Item, age time.Duratio
 	return hasLate
 }
 
-// holdRequest passes each sample of a request from a source that is not current to holdSample, and returns the outcomes
-// of the samples that it does not hold. It keeps one extra hold on the request while it runs, so that the request's
-// entry is not reused before the end.
+// holdRequest holds the samples that may be needed from a request of a source that is not current, and counts the
+// outcomes of all others in settled. If the table has no ID left for the source, or all timestamps are implausible, no
+// sample is held. The request's entry in t.held.requests gets one extra reference (holds) during the call, so that it
+// is not reused before the end.
 func (t *Table) holdRequest(b Body, of request) (settled standby.Outcomes) {
 	from := of.source
 	newest, isBelieved := b.Reached()
@@ -214,7 +215,9 @@ func (t *Table) recordOfStandby(r *row, from sourceID, s wire.Reading) {
 	}
 }
 
-// isRepeatOfLogged reports whether a standby is resending a sample that it sent while it was the current source.
+// isRepeatOfLogged reports whether a standby is resending a sample that it sent while it was the current source. That
+// is so if the sample's scrape sc was taken, but not as a fill, and the series has already reached that time in the
+// log.
 func isRepeatOfLogged(r *row, sc *scrape) bool {
 	return sc.time <= r.last && sc.verdict == taken && !sc.has(isFill)
 }
@@ -308,7 +311,8 @@ func (h *heldSamples) isSame(a, b *held) bool {
 // sourceOf returns the source that sent a held sample.
 func (h *heldSamples) sourceOf(s *held) sourceID { return h.requests[s.request].source }
 
-// newHeld returns the position of an unused sample, or 0 if there is no memory.
+// newHeld allocates an element of t.held.samples and returns its position, or 0 if there is no memory. It reuses a
+// freed element if there is one. Position 0 stands for "none", and is never used.
 func (t *Table) newHeld() uint32 {
 	h := &t.held
 	if at := h.free; at != 0 {
@@ -347,7 +351,8 @@ func (h *heldSamples) all(r *row) iter.Seq[*held] {
 	}
 }
 
-// contains reports whether fits is true for a held sample of a series, up to a time.
+// contains reports whether fits is true for any held sample of a series that is not newer than upTo. It goes through
+// the ring from the oldest sample on, and gives up after walkMax samples.
 func (h *heldSamples) contains(r *row, upTo int64, fits func(*held) bool) bool {
 	at := r.held
 	for steps := 0; at != 0 && steps < walkMax; steps++ {

@@ -56,7 +56,8 @@ func slotValue(slots []uint32, hash uint64, at int) uint32 {
 // positionIn returns the position of the row to which index slot p points, or -1 if the slot is empty.
 func positionIn(slots []uint32, p int) int { return int(slots[p]&positionMask(slots)) - 1 }
 
-// lookUp returns the position of a series' row, or -1.
+// lookUp returns the position of the row with this series hash, or -1. While the index is being rebuilt, some rows are
+// only in the old index, so it searches both.
 func (t *Table) lookUp(hash uint64) int {
 	at := t.lookUpIn(t.index.slots, hash)
 	if at < 0 {
@@ -117,7 +118,8 @@ func (t *Table) continueIndex(rows int) (isDone bool) {
 	return true
 }
 
-// slotOf returns the slot that points to a row. The index must have all rows.
+// slotOf returns the slot of the hash index that points to the row at position at. The index must not be in the middle
+// of a rebuild, or the search may never end.
 func (t *Table) slotOf(at int) int {
 	slots := t.index.slots
 	p := firstProbe(slots, t.rows[at].hash)
@@ -127,7 +129,8 @@ func (t *Table) slotOf(at int) int {
 	return p
 }
 
-// removeFromIndex empties the slot of a row. Later slots move up if a search would not reach them any more.
+// removeFromIndex removes the row at position at from the hash index. The index uses linear probing, and a search stops
+// at the first empty slot. So each later entry whose search passes the emptied slot is moved back into it.
 func (t *Table) removeFromIndex(at int) {
 	slots := t.index.slots
 	empty := t.slotOf(at)

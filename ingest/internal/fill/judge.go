@@ -74,8 +74,8 @@ func (t *Table) judgeStandby(g *target, sc *scrape) (isNeeded bool) {
 	return t.needsFailureOfStandby(g, sc)
 }
 
-// take gives a scrape the verdict that its samples go into the log. asFill marks it as a standby's scrape that is
-// filled.
+// take gives a scrape the verdict that its samples go into the log. asFill marks it as a fill. For a source other than
+// the current one, it also advances g.newestOfOthers, the time of the newest such scrape.
 func (t *Table) take(g *target, sc *scrape, asFill bool) {
 	sc.verdict = taken
 	if asFill {
@@ -112,8 +112,9 @@ func (t *Table) distanceBefore(interval int64) int64 {
 	return max(holes.DistanceToNext(interval), t.Guard.Milliseconds()+1)
 }
 
-// coveredUntil returns the time up to which a taken scrape replaces the scrapes of other sources. A scrape that takes 8
-// s may have read its values at the very end, so a scrape that began in the meantime may have lower counters.
+// coveredUntil returns the time up to which a taken scrape replaces the scrapes of other sources. That is its end plus
+// the guard: a slow scrape may have read its values at the very end, so a scrape that began in the meantime may have
+// lower counters. A fill also covers the minimum distance to the next sample. A failed scrape covers only its own time.
 func (t *Table) coveredUntil(g *target, sc *scrape) int64 {
 	if sc.state != good {
 		return sc.time
@@ -169,7 +170,10 @@ func (t *Table) fitsBetween(g *target, last, sc *scrape, next int64) bool {
 	return holes.IsHole(next-last.time, interval) && !holes.IsSameRound(sc.time-last.time, interval)
 }
 
-// closesHole reports whether a standby's good scrape is needed and can be trusted.
+// closesHole reports whether a standby's good scrape is needed and can be trusted: it fits between the last good scrape
+// in the log and the current source's next one, is whole, and the target's counters agree with the clocks. It is false
+// if the current source may not have missed anything, because its `up` is late, the target is gone, or its interval has
+// grown.
 func (t *Table) closesHole(g *target, sc *scrape) bool {
 	last := g.before(sc.time, isTakenAndGood)
 	switch {

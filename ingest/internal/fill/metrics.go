@@ -145,7 +145,9 @@ func (t *Table) recordMetricOfCurrent(r *row, s wire.Sample) {
 }
 
 // recordMetricOfStandby records a standby's sample of a rule, or of a series that the current source is not sending.
-// Compare uses this to find the rules that a standby lacks, and the metrics that only standbys still send.
+// For a rule, it notes that this standby has it. For a scraped metric that is missing from the current source's good
+// scrapes, it extends m.onlyOfStandbys, the run in which only standbys send the metric. Compare uses both to find a
+// standby with an older configuration.
 func (t *Table) recordMetricOfStandby(r *row, from sourceID, s wire.Sample) {
 	m := &t.metrics.list[r.metric]
 	if m.isRule {
@@ -200,7 +202,8 @@ func (m *metric) forgetRoles(former sourceID) {
 	m.onlyOfStandbys = noPeriod
 }
 
-// ageMetrics forgets which standbys have sent a rule, if none has for a long time.
+// ageMetrics counts a run of Expire for each metric. If no standby has sent a recording rule for more than idleMax
+// runs, it clears the set of standbys that have the rule, so that Compare can report the rule as lacking.
 func (t *Table) ageMetrics() {
 	for i := range t.metrics.list {
 		m := &t.metrics.list[i]

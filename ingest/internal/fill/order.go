@@ -5,7 +5,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// This file keeps each series in order where the current source's samples meet those of another source.
+// This file keeps each series in order where the current source's samples meet another source's samples.
 
 // appendIfInOrder reports whether a sample of the current source may follow the newest one of its series, and records
 // it if so. It then drops the standbys' held samples that the new sample covers.
@@ -68,8 +68,9 @@ func (t *Table) countMissedScrapes(up *row, g *target, s wire.Reading) {
 	}
 }
 
-// moveEarlierSamples turns the series' earlier samples in the admitted request into fills. The next fill must follow
-// them, and fills are committed before the request.
+// moveEarlierSamples moves the series' earlier samples out of the request that is being admitted, and into the list of
+// fills. It is called before a held sample of the series is written. Fills are committed before the request, so that
+// sample would otherwise overtake them.
 func (a *admission) moveEarlierSamples(r *row) {
 	if r.lastBy != a.current || r.last < a.body.Counts.MinTime {
 		return

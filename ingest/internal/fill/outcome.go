@@ -63,7 +63,7 @@ const (
 	alertOfStandby                              // alerts are never filled
 	notBetweenNeighbours                        // see liesBetween
 	targetIsNotLacked                           // its series has its own times, and the current source has not gone on with it
-	reportOfFailureStays                        // the scrape_… series of a failed scrape stay those of the current source
+	reportOfFailureStays                        // the log has the current source's report for this round
 	hasEndedAlready                             // it is a stale marker of a series that is not live in the log
 	seriesGoesOn                                // it is a false stale marker
 	failureIsContradicted                       // it was postponed, and a standby has good scrapes around it

@@ -14,7 +14,8 @@ type ownScrape struct {
 	time   int64
 }
 
-// settlePostponed writes or drops the postponed samples whose evidence has come.
+// settlePostponed writes or drops the postponed samples whose scrapes can be judged now, for example because a
+// standby's next scrape has arrived. Series that still wait for a verdict stay in t.own.series.
 func (t *Table) settlePostponed() {
 	waiting := undecidedScrapes{table: t}
 	kept := t.own.series[:0]
@@ -44,9 +45,10 @@ func (t *Table) settleSeries(p *postponedSeries) (isDone bool) {
 	return isDone
 }
 
-// judgePostponed returns the time before which the held samples of a series can be settled now, because a postponed one
-// has proved true. isDone reports that none waits for more evidence. awaits is the scrape whose verdict is needed next,
-// or zero if that is not known.
+// judgePostponed goes through the postponed samples of a series, oldest first, and judges their scrapes where it can.
+// upTo is just after the newest postponed sample that must be written, or never; all held samples before upTo can be
+// settled now. isDone is true if no postponed sample still waits for its scrape's verdict or result. awaits is the
+// scrape whose verdict is needed next, or zero if that is not known.
 func (t *Table) judgePostponed(r *row) (upTo int64, awaits ownScrape, isDone bool) {
 	g := t.targetOf(r)
 	upTo = never

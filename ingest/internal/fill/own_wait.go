@@ -12,8 +12,9 @@ import (
 // ownIdleMax is the limit for targets that are scraped at least once a minute.
 const ownIdleMax = 3
 
-// ageOwn counts a run of Expire for each request with postponed samples. If a request has waited too long and its
-// source is no longer current, it is made overdue, so that Release decides about its samples.
+// ageOwn counts a run of Expire for each request with postponed samples. If such a request has waited for ownIdleMax
+// runs and its source is no longer current, its scrape time is set to never. That makes it overdue, so that Release
+// decides about its samples.
 func (t *Table) ageOwn() {
 	for i := range t.held.requests {
 		rq := &t.held.requests[i]

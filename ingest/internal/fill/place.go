@@ -104,9 +104,9 @@ func (t *Table) targetOfUp(at address) (position uint32, ok bool) {
 	return position, true
 }
 
-// closestTarget returns the target at an address that has the most labels in common with the labels that were read
-// last. It prefers a target whose labels are all among them, and then isExact is true. ok is false if there is no
-// target, or a tie.
+// closestTarget returns the target with a series' job and instance whose labels best match the series' labels, which
+// the caller has put into t.labelHashes. It prefers a target whose labels the series all has, and then isExact is true.
+// Otherwise the most labels in common win. ok is false if there is no target, or a tie.
 func (t *Table) closestTarget(at address) (position uint32, isExact, ok bool) {
 	const exactBonus = 1 << 20
 	best := -1
@@ -205,8 +205,10 @@ func (g *target) hasUpAt(at moment) bool {
 	return sc != nil && sc.has(hasUp)
 }
 
-// placeByTime moves a series to the only target whose scrapes match the timestamps of its samples, unless the scrapes
-// of its present target match. now is the moment of its next sample.
+// placeByTime moves a series to another target if its timestamps match exactly one target's `up`, and not its present
+// target's. That corrects series whose labels are ambiguous: several targets share their job and instance (g.siblings),
+// or no `up` has them (g.labels is nil). now is the moment of the series' next sample. Its newest samples in the log
+// and from a standby are compared too.
 func (t *Table) placeByTime(r *row, now moment) {
 	g := t.targetOf(r)
 	mayBeElsewhere := g.siblings > 0 || g.labels == nil
@@ -243,7 +245,8 @@ func (t *Table) placeByTime(r *row, now moment) {
 	}
 }
 
-// onlyTargetAt returns the target that was scraped at a moment and fits, if there is exactly one.
+// onlyTargetAt returns the position of the target whose `up` has the given timestamp and source, and for which fits is
+// true. ok is false unless there is exactly one. byMoment stores positions plus one, so that 0 can mean "none".
 func (t *Table) onlyTargetAt(at moment, fits func(*target) bool) (position uint32, ok bool) {
 	for _, candidate := range t.targets.byMoment[at] {
 		if candidate == 0 || !fits(&t.targets.list[candidate-1]) {

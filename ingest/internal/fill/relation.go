@@ -9,7 +9,7 @@ import (
 // what the current source has failed to scrape. relationOf tells these cases apart for a standby's target. The verdicts
 // on scrapes call it for the time of each scrape, and Compare calls it for the present. It needs no history.
 
-// relation says how a standby's target relates to those of the current source.
+// relation says how a standby's target relates to the current source's targets.
 type relation uint8
 
 const (
@@ -70,8 +70,8 @@ func (t *Table) findRenamed(g *target, hasOriginal, hasRenamed sourceID, at int6
 	return nil
 }
 
-// goesOnWith reports whether a source has scraped a target before the given time, and either has scraped it since or is
-// not due to yet.
+// goesOnWith reports whether a source still has a target at the given time: it scraped the target at or before that
+// time, and either has scraped it since, or has not ended its `up` and is not overdue with its next scrape.
 func (t *Table) goesOnWith(g *target, source sourceID, at int64) bool {
 	p := g.presenceOf(source)
 	if p.first > at {
@@ -84,8 +84,9 @@ func (t *Table) goesOnWith(g *target, source sourceID, at int64) bool {
 	return !p.hasLeft && !isDue
 }
 
-// judgeByRelation decides about a standby's held sample that the current source is not supposed to have, because the
-// series does not exist there or has other labels. For all other samples the outcome is undecided. next is the current
+// judgeByRelation drops a standby's held sample that the current source is not supposed to have, because the series
+// does not exist there or has other labels. If that standby's fills have kept the series live, a stale marker is
+// written in the sample's place (endsInstead). For all other samples the outcome is undecided. next is the current
 // source's next sample, or nil.
 func (t *Table) judgeByRelation(r *row, h *held, next *wire.Reading) outcome {
 	from := t.held.sourceOf(h)
@@ -150,8 +151,9 @@ func (t *Table) isLeftOutAround(r *row, at int64) bool {
 	return isAbsent && g.isWhole(before) && g.isWhole(after)
 }
 
-// bucketsDiffer reports whether, around the given time, a standby had a bucket of the target that the current source
-// does not have.
+// bucketsDiffer reports whether a standby has had a histogram bucket of the target that the current source does not
+// have, later than 1.5 intervals before at. The target's buckets then get no fills, which would mix two sets of `le`
+// values.
 func (g *target) bucketsDiffer(at int64) bool {
 	return !holes.IsHole(at-g.bucketsDifferAt, g.interval())
 }

@@ -82,8 +82,10 @@ func (t *Table) delayOf(r *row, h *held, horizon Horizon) delay {
 	return d
 }
 
-// judgeAtHorizon returns the outcome for the next held sample of a series. If the sample is due, it may also move the
-// series to another target, and give the sample's scrape a verdict.
+// judgeAtHorizon decides, during Release, whether the oldest held sample of a series is written, dropped or keeps
+// waiting. Samples that no replica can have are decided immediately, except for the rules and alerts of a server that
+// may be starting. Other samples wait until they are due, and then follow the verdict on their scrape, if they have
+// one. As side effects, it may move the series to another target, and give that scrape its verdict.
 func (t *Table) judgeAtHorizon(r *row, h *held, horizon Horizon) outcome {
 	switch from := t.held.sourceOf(h); {
 	case t.isAddressOfCurrent(from):
@@ -134,8 +136,9 @@ func (t *Table) judgeDelay(r *row, h *held, d delay) outcome {
 	return outcome{}
 }
 
-// placeHeld returns the scrape of a held sample, or nil if its series has its own times. It classifies such a series
-// again, because its `up` may have arrived in the meantime.
+// placeHeld returns the scrape of a held sample, or nil if the series is not a scraped one or the scrape is unknown. A
+// series that is not yet known to be scraped is first matched against the targets' scrape times again, and may move to
+// another target, because its `up` may have arrived since the sample was held.
 func (t *Table) placeHeld(r *row, h *held) *scrape {
 	from := t.held.sourceOf(h)
 	if !r.has(isScraped) {
@@ -196,8 +199,8 @@ func (t *Table) awaitsFirstUp(g *target, sc *scrape) bool {
 	return g.presenceOf(t.current).newest() == never && g.newestOwn >= sc.time-g.interval() && g.before(sc.time, isTaken) == nil
 }
 
-// hasLateShard reports whether the log has another source's scrape near a held one, but this series is missing from
-// that scrape.
+// hasLateShard reports whether a series is missing from another source's taken scrape before or near the standby's
+// scrape held, and its sample is probably still on its way. The standby's sample should then wait.
 //
 // Suppose that one request of the current source has timed out, and is retried after 30 s. Its series have no hole, and
 // a fill would make their retried samples out of order.
@@ -225,8 +228,8 @@ func (t *Table) hasLateShard(r *row, held *scrape) bool {
 	return false
 }
 
-// shouldHave reports whether a series is missing from a taken scrape, and is probably in a request that has not arrived
-// yet.
+// shouldHave reports whether a series is missing from the taken scrape sc, and is probably in a request that has not
+// arrived yet. That is assumed for a good scrape if the series is live or the scrape is incomplete.
 func (t *Table) shouldHave(sc *scrape, r *row) bool {
 	if !t.lacks(r, sc) {
 		return false
@@ -264,9 +267,10 @@ func (t *Table) judgeWithoutScrape(r *row, h *held, d delay) outcome {
 	return o
 }
 
-// isTargetLacked reports whether the current source lacks the whole target of a held sample that has no scrape.
-// cAdvisor sets its own timestamps, so its series cannot follow a verdict. They are filled for as long as their
-// target's scrapes are.
+// isTargetLacked reports whether the current source lacks the whole target of a held sample that belongs to no scrape,
+// so that the sample should be filled. cAdvisor, for example, sets its own timestamps, so its series cannot follow a
+// verdict. They are filled if only standbys have the target, or while the same standby's scrapes of it are being
+// filled. For a target without `up`, they are filled while the current source sends none of its series.
 func (t *Table) isTargetLacked(r *row, h *held) bool {
 	g := t.targetOf(r)
 	from := t.held.sourceOf(h)

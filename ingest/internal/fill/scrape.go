@@ -147,7 +147,8 @@ func isOf(source sourceID) func(*scrape) bool {
 	return func(sc *scrape) bool { return sc.source == source }
 }
 
-// addScrape adds a scrape to a target. It returns nil if there is no room.
+// addScrape inserts an empty scrape into a target's list, in order of time, and returns it. It returns nil if the list
+// is full and cannot grow, because it has reached scrapesMax or the memory limit.
 func (t *Table) addScrape(g *target, source sourceID, at int64) *scrape {
 	if size := cap(g.scrapes); len(g.scrapes) == size {
 		more := max(4, size/4)
@@ -166,8 +167,10 @@ func (t *Table) addScrape(g *target, source sourceID, at int64) *scrape {
 	return &g.scrapes[g.found]
 }
 
-// recordScrape records what a sample shows about its scrape, and returns the scrape. It returns nil for a series with
-// its own times. Recording a sample twice has no further effect.
+// recordScrape finds or adds the scrape to which a sample belongs, records what the sample shows about it, and returns
+// it. It may first move the series to the target whose scrape times it matches. An `up` also updates the source's
+// presence. It returns nil for a series with its own times, and if there is no room. Recording a sample twice has no
+// further effect.
 func (t *Table) recordScrape(r *row, from sourceID, s wire.Reading) *scrape {
 	if !r.has(isScraped) || t.targetOf(r).hasLeft {
 		t.placeByTime(r, moment{s.Time, from})
@@ -275,8 +278,9 @@ func (t *Table) classify(r *row, from sourceID, sc *scrape, at int64) {
 	}
 }
 
-// sharesTimesWith reports whether enough of a series' known samples have the timestamp of a scrape. The known samples
-// are its next one, its last one in the log, and its last one from a standby.
+// sharesTimesWith reports whether a series has the timestamps of the target's scrapes. It checks three samples: the
+// next one, at time at with scrape sc or nil, the last one in the log, and the last one from a standby. One match is
+// enough until the series has shown an interval of its own (r.step). After that, two different timestamps must match.
 func (g *target) sharesTimesWith(r *row, sc *scrape, at int64) bool {
 	isScrape := func(sc *scrape) bool { return sc != nil && sc.has(isReal) }
 	next := isScrape(sc)
@@ -323,8 +327,9 @@ func (g *target) reopen(current sourceID) {
 	}
 }
 
-// mayHaveLeftBuffer reports whether the standby buffer may have dropped a part of a scrape, because the scrape is not
-// recent and a scrape in the log covers it. A backfill would then store only the rest of the scrape.
+// mayHaveLeftBuffer reports whether the standby buffer may already have dropped a part of a good scrape: it has had no
+// sample since the last run of Expire, and the log has a good scrape of the same round. Such a scrape must stay skipped
+// after a switchover, or only its remaining series would be stored.
 func (g *target) mayHaveLeftBuffer(sc *scrape) bool {
 	if sc.state != good || sc.idle == 0 {
 		return false

@@ -42,7 +42,9 @@ func (s step) interval() int64 {
 	return s.measured()
 }
 
-// measured returns the interval of the target. Until it is confirmed, it is the shorter of the last two distances.
+// measured returns the target's scrape interval in milliseconds, or 0, without the allowance for federation. Until the
+// interval is confirmed, it is the shorter of the last two distances, because the longer one may be a hole. The earlier
+// of these distances is in the upper bits of s.other.
 func (s step) measured() int64 {
 	if s.isConfirmed() || s.other == 0 {
 		return int64(s.usual)

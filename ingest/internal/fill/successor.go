@@ -123,8 +123,10 @@ func (g *target) isScrapedBesides(source sourceID) bool {
 	return slices.ContainsFunc(g.sources, func(p presence) bool { return p.source != source })
 }
 
-// JudgeSuccessor returns the verdict on what the table and the compared requests show so far. The verdict tells the
-// caller whether another source may have delivered the new source's backlog, which must then be cut off.
+// JudgeSuccessor tells the caller whether another source may have delivered a new current source's backlog, which must
+// then be cut off. The result is OfReplica if the new source overlaps with another source, and OfUnrelated if it has
+// been compared for a whole round without an overlap. It is NeedsRound while more of its requests are needed, and
+// NoEvidence if the log has nothing to compare with or its targets may only be renamed.
 func (t *Table) JudgeSuccessor(s *Successor) Succession {
 	id := t.sourceID(s.source)
 	former := t.sourceID(s.former)
@@ -146,8 +148,9 @@ func (t *Table) JudgeSuccessor(s *Successor) Succession {
 
 // completeEvidence fills in e for a new current source that shares no series or target with another source.
 // e.looksRenamed means that it may scrape another source's targets under other labels. e.isComplete means that its
-// requests span about a round, so that an overlap would have shown. If it shares a rule, rules count for no round. The
-// result reports whether the log has a round of the former source to compare with.
+// requests span about a round, so that an overlap would have shown. If it shares a rule, it may be a replica that has
+// not scraped yet, so only other series count towards that span. The result reports whether the log has a round of the
+// former source to compare with.
 func (t *Table) completeEvidence(e *evidence, s *Successor, id, former sourceID) (hasFormerRound bool) {
 	span := s.span
 	var ignored rowFlags

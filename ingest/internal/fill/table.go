@@ -33,8 +33,9 @@ type Body struct {
 	GoesBack map[uint64]bool
 }
 
-// Reached returns the sample time that the source of a request has reached. isBelieved is false if all its timestamps
-// are after b.Believed.
+// Reached returns the sample time that the source of a request has reached, at most b.Present if that is set. That is
+// the request's newest timestamp, or its oldest if the newest is after b.Believed, the latest plausible time.
+// isBelieved is false if the oldest is after b.Believed too.
 func (b Body) Reached() (ms int64, isBelieved bool) {
 	ms, isBelieved = b.Counts.BelievedTime(b.Believed)
 	if b.Present != 0 {
@@ -310,8 +311,9 @@ func (t *Table) MissedScrapes() uint64 {
 
 func (t *Table) targetOf(r *row) *target { return &t.targets.list[r.target] }
 
-// findRow returns the position of the row for series i of a body, and adds the row if the series is new. It returns -1
-// for a series without samples, and if there is no memory.
+// findRow returns the position of the row for series i of a body, and adds the row if the series is new. It marks the
+// row as recently used, and places the series again if its target has gained a sibling. It returns -1 for a series that
+// is invalid or has no samples, and if there is no memory.
 func (t *Table) findRow(b Body, i int) int {
 	if !isTracked(&b.Series[i]) {
 		return -1
@@ -337,8 +339,8 @@ func (t *Table) findRow(b Body, i int) int {
 	return at
 }
 
-// findTargets adds the new targets of a body. A scrape ends with its `up`, so the series before it would otherwise not
-// find their target.
+// findTargets adds a target for each new `up` series in a body. It must run before the other series are placed: `up`
+// comes last in a scrape, so they would otherwise not find their target.
 func (t *Table) findTargets(b Body) {
 	for i := range b.Series {
 		if b.Series[i].IsUp() && isTracked(&b.Series[i]) && t.lookUp(b.Hashes[i]) < 0 {

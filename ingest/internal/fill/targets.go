@@ -169,8 +169,9 @@ func (g *target) interval() int64 {
 	return cmp.Or(g.step.interval(), holes.PresumedInterval)
 }
 
-// reviewUnknownInterval sets seemsSlow if the target's interval is still unknown slowAfter after its first scrape.
-// reached is a sample time that some source has reached.
+// reviewUnknownInterval marks a target as probably slow (seemsSlow) if no source has scraped it twice, although its
+// first scrape was more than slowAfter, a little over a minute, before the sample time reached. Its interval is then
+// presumed to be five minutes, so that the pauses between its scrapes do not look like holes.
 func (g *target) reviewUnknownInterval(reached int64) {
 	if g.step.usual == 0 && !g.hasLeft && !g.step.seemsSlow {
 		g.step.seemsSlow = slices.ContainsFunc(g.sources, func(p presence) bool { return reached-p.first > slowAfter })

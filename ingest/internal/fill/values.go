@@ -52,9 +52,11 @@ func (r *row) recordSeenFall(from, to float64) {
 	}
 }
 
-// compareValues compares a sample of a counter with the newest one in the log, and the newest one of a standby. A fall
-// within one source is a reset. A fall from one source to another means that they read the target in a different order
-// than their timestamps suggest.
+// compareValues compares a sample of a counter with the series' newest value in the log, and its newest value from a
+// standby. A fall within one source is recorded as a reset of the target, and so is a large fall from another source if
+// the sample's own source has no earlier value to check. Any other fall between two sources means that they read the
+// target in a different order than their timestamps suggest, and the scrape with the higher value is recorded as read
+// late.
 func (t *Table) compareValues(r *row, from sourceID, s wire.Reading) {
 	isAfterLast := s.Time > r.last && s.Value >= r.value
 	isAfterSeen := r.seenBy == 0 || s.Time > r.seen && s.Value >= r.seenValue
@@ -96,7 +98,7 @@ func (t *Table) compareValues(r *row, from sourceID, s wire.Reading) {
 type knownValue struct {
 	moment
 	value   float64
-	isEnded bool // the time is that of a stale marker, and the value is from before it
+	isEnded bool // the newest sample is a stale marker, and the value is from before it
 }
 
 // knownValues returns the newest value in the log and the newest value of a standby. If the log's last sample is a
@@ -141,7 +143,9 @@ func (g *target) extendResets(sc *scrape) {
 	}
 }
 
-// resetFrom returns the earliest time of a reset that may have been between two times, or forever.
+// resetFrom returns the earliest time at which a known reset of the target may have happened, among the resets whose
+// periods overlap the period from from to until. It returns forever if there is none. A reset is known only as the
+// period between two samples, of which at most the last stepMax counts here.
 func (g *target) resetFrom(from, until int64) (earliest int64) {
 	earliest = forever
 	for _, p := range g.resets {
@@ -215,8 +219,10 @@ func (t *Table) isReadLateTwice(g *target, at int64, counts func(*scrape) bool) 
 	return late == 2
 }
 
-// blamesClocks reports whether a target's disorder is certain enough to be reported: the following scrapes have had
-// time to show a fall, which would reveal a gauge.
+// blamesClocks reports whether it is certain enough to tell the operator that a target's counters contradict its
+// timestamps. It is if two recent scrapes were read late, and the scrapes after them are due by the horizon: a gauge
+// that is named like a counter would have shown a fall by then. disorderedAt keeps such evidence from forgotten
+// scrapes.
 func (t *Table) blamesClocks(g *target, horizon int64) bool {
 	isSettled := func(sc *scrape) bool { return sc.time+g.interval() <= horizon }
 	return g.disorderedAt > t.clock-disorderMemory || t.isReadLateTwice(g, t.clock, isSettled)

@@ -79,7 +79,7 @@ func (g *target) count(sc *scrape, r *row, kind wire.SampleKind) {
 	if kind == wire.StaleMarker && sc.ended < math.MaxUint16 {
 		sc.ended++
 	}
-	if sc.has(isReal) { // until then its samples may be those of another target at this address
+	if sc.has(isReal) { // until then its samples may belong to another target at this address
 		g.fullness.record(sc)
 	}
 }
@@ -109,7 +109,8 @@ func (g *target) isSurelyWhole(sc *scrape) bool {
 	return sc.has(wasWhole) || g.isWhole(sc) && !g.isShort(sc)
 }
 
-// isWhole reports whether all samples of a good scrape have arrived.
+// isWhole reports whether all samples of a good scrape have arrived: it has its `up`, and as many samples as its size
+// says or as the target's other scrapes suggest. wasWhole keeps a positive result after the sample counts were reset.
 func (g *target) isWhole(sc *scrape) bool {
 	arrival := holes.Arrival{HasUp: sc.has(hasUp), HasSize: sc.has(hasSize), Size: sc.size, Samples: sc.samples}
 	return sc.has(wasWhole) || arrival.IsWhole(func() bool { return !g.isAsFullAsOthers(sc) })
