@@ -72,8 +72,9 @@ func (m *Merger) newBackfilled(s *switchover, it *standby.Item) *backfilled {
 	return &backfilled{write: write{Request: rq, item: it, epoch: s.change.Epoch, flags: fsm.FlagBackfill, switchover: s}}
 }
 
-// readAhead does the work for a request that does not depend on the requests before it. It reads the body and, if
-// memory is plentiful, checks whether the cutoffs drop all its samples. Such a request is only counted later.
+// readAhead does the work for a buffered request that does not depend on the requests before it, so it can run in
+// parallel. It reads the body. If memory is plentiful, it also decodes the body, and sets b.isCovered if the cutoffs
+// drop all its samples. Such a request need not be written, only counted.
 func (m *Merger) readAhead(b *backfilled) {
 	if b.Body, b.err = m.deps.Standbys.Read(b.item); b.err != nil {
 		b.err = &decode.BodyError{Reason: b.err.Error()}

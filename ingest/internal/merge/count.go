@@ -29,9 +29,9 @@ func (m *Merger) countDropped(s standby.Source, items []*standby.Item) {
 }
 
 // countBackfilled counts the outcomes of a standby's request that a backfill has taken out of the buffer. The group's
-// own counters already have these samples as accepted or deduplicated, and any earlier fills from the request too. The
-// last argument of AddOutcomes is the number of such samples, so that a total does not include them twice. A request of
-// another path of the same server is not a standby's, and gets no outcomes.
+// other counters already include these samples, as accepted or deduplicated, and any earlier fills from the request
+// too. The last argument of AddOutcomes is the number of such samples, so that a total does not include them twice. A
+// request from another path of the current server is not a standby's, and gets no outcomes.
 func (m *Merger) countBackfilled(b *backfilled) {
 	id := b.Source.Group
 	if b.switchover.change.Reason == fsm.ReasonPath || b.item.IsCopy {
@@ -57,7 +57,7 @@ func (m *Merger) whyUnexamined(id fsm.GroupID) standby.Outcome {
 	return standby.NotJudged
 }
 
-// Pending returns the samples in the standby buffer, by group. Those of requests that no table has read are estimated.
+// Pending returns the samples in the standby buffer, by group. The number is estimated for unread requests.
 func (m *Merger) Pending() map[fsm.GroupID]uint64 {
 	pending := make(map[fsm.GroupID]uint64)
 	for _, s := range m.deps.Standbys.Sources() {

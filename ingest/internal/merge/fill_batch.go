@@ -12,7 +12,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/fill"
 )
 
-// The fills of one round have no series in common, so those of many requests can share an entry of the log.
+// The fills of one round have no series in common, so fills from many requests can share an entry of the log.
 
 // fillBatches collects the fills of one round.
 type fillBatches struct {

@@ -30,8 +30,9 @@ func (b *fillBudget) spend(d time.Duration) {
 	b.isSuspended = b.isSuspended || b.debt > fillDebtMax
 }
 
-// advance is called for each request of the current source, with the newest sample time of that source. It credits the
-// sample time that has passed since the previous call, up to an hour.
+// advance reduces the group's debt, the time by which its fills have exceeded their share, as the current source makes
+// progress. clock is that source's newest sample time, and the sample time since the previous call is credited, up to
+// an hour. It is called for each request of the current source.
 func (b *fillBudget) advance(clock int64, now time.Time) {
 	if b.clock != 0 && clock > b.clock {
 		b.credit(time.Duration(min(clock-b.clock, time.Hour.Milliseconds())) * time.Millisecond)
@@ -40,7 +41,8 @@ func (b *fillBudget) advance(clock int64, now time.Time) {
 	b.creditedAt = now
 }
 
-// creditIfIdle reduces the debt of a group while its current source is silent.
+// creditIfIdle reduces the group's debt, the time by which its fills have exceeded their share, while the current
+// source is silent. Sample time stands still then, so after idleAfter real time is credited instead.
 func (b *fillBudget) creditIfIdle(now time.Time) {
 	if idle := now.Sub(b.creditedAt); idle >= idleAfter {
 		b.credit(idle)

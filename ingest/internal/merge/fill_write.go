@@ -23,8 +23,9 @@ const (
 )
 
 // write commits fills one round at a time. So each batch has one sample per series, and no later sample of a series
-// follows a failed proposal. A time limit is set for the fills before a live request. With a limit, write skips the
-// standbys' samples that exceed it or cannot be read, unless they replace a sample of the current source.
+// follows a failed proposal. limit bounds the time for the fills before a live request, and is 0 in the background.
+// With a limit, standbys' samples are skipped once it has passed or if they cannot be read, unless they replace a
+// sample of the current source. The time taken counts against the group's budget for fills.
 func (f *tables) write(ctx context.Context, g *groupTable, list []fill.Fill, limit time.Duration) error {
 	if len(list) == 0 {
 		return nil
@@ -51,7 +52,7 @@ func (f *tables) write(ctx context.Context, g *groupTable, list []fill.Fill, lim
 // optional, because skipping them would lose data.
 func (f *tables) writeRound(ctx context.Context, g *groupTable, list []fill.Fill, began time.Time, limit time.Duration) error {
 	batches := fillBatches{options: f.deps.Options().Decode}
-	var buffered [][]fill.Fill // those of standbys that are proposed
+	var buffered [][]fill.Fill // the proposed fills of standbys, by request
 	for _, ofRequest := range groupByRequest(list) {
 		isOptional := limit > 0 && ofRequest[0].Own == nil && !slices.ContainsFunc(ofRequest, isReplacement)
 		if isOptional && time.Since(began) >= limit {

@@ -37,9 +37,10 @@ type bufferNeeds struct {
 // releaseLimit returns the arrival time before which a standby's buffered requests are dropped. ok is false if all must
 // stay.
 //
-// A request is needed for a switchover until the current source has sent the same period. The table of fills may keep
-// it for longer, but only for fillHoldMax, so that one stuck sample cannot fill the buffer. A queue of late batches
-// that makes progress is not stuck: it may fill the buffer, and its sender then gets 503.
+// A request is needed for a switchover until the current source has sent the same period (n.delivered). The table may
+// need it for longer (n.tableFrom), but gets only fillHoldMax more, so that one stuck sample cannot fill the buffer.
+// That bound does not apply while late batches are behind but make progress: the buffer may then fill up, and the
+// sender gets 503. A forgotten source loses all its requests, unless its group is being backfilled.
 func releaseLimit(n bufferNeeds) (before int64, ok bool) {
 	switch {
 	case n.isLateBehind:

@@ -56,9 +56,10 @@ type comparison struct {
 	deadline  time.Time
 }
 
-// advance compares the requests that have arrived since its last call. A replica is usually known already, or is
-// recognized by its first request. advance returns the verdict so far, which is fill.NoEvidence if the group has no
-// table.
+// advance passes the new current source's buffered requests to the table, starting after those of the previous call, to
+// find out whether the source is a replica. It stops as soon as that is shown, usually by the first request or even
+// before it. It returns the verdict so far: fill.NoEvidence if the group has no table, and fill.NeedsRound if the
+// caller should try again later.
 func (c *comparison) advance(ctx context.Context) fill.Succession {
 	verdict := fill.NoEvidence
 	judge := func(t *fill.Table) { verdict = t.JudgeSuccessor(c.successor) }
@@ -99,7 +100,8 @@ func (c *comparison) withTable(ctx context.Context, use func(*fill.Table)) (hasT
 	return !g.isClosed
 }
 
-// isAwaitingRound reports whether the backfill waits for more requests of the new source, to compare it.
+// isAwaitingRound reports whether the backfill is waiting until a whole round of the new source's scrapes is buffered,
+// to find out whether that source is a replica. Its live requests must then be buffered instead of waiting.
 func (s *switchover) isAwaitingRound() bool { return isClosed(s.awaitsRound) && !isClosed(s.compared) }
 
 // isOfUnrelated reports whether the new source is known not to be a replica. No cutoffs apply to it then, because the
@@ -127,8 +129,9 @@ func (m *Merger) backfillUnrelated(ctx context.Context, s *switchover, items []*
 	return nil
 }
 
-// hasBackfilled reports whether a live request is a retry of a request that backfillUnrelated has processed. The log
-// does not know the request's ID if fills stored its samples.
+// hasBackfilled reports whether a live request is a retry of a buffered request that the backfill of an unrelated
+// source has already finished (s.taken). The log cannot recognize such a retry by its ID if the samples were stored as
+// fills, whose batches have no ID.
 func (m *switchovers) hasBackfilled(rq *decode.Request) bool {
 	m.mu.RLock()
 	s := m.groups[rq.Source.Group]

@@ -28,7 +28,9 @@ const (
 
 )
 
-// runSwitchover carries out a switchover, and returns when it is no longer open.
+// runSwitchover carries out a switchover. It builds the cutoffs, finds out whether the new source is a replica,
+// backfills it, and ends the cutoffs once they are not needed. It returns early if the group switches over again or ctx
+// is done.
 func (m *Merger) runSwitchover(ctx context.Context, s *switchover) {
 	s.margin = m.deps.Options().Margin
 	if isNeeded := m.buildCutoffs(ctx, s); !isNeeded {

@@ -44,9 +44,9 @@ func (f *tables) standbysOf(g *groupTable) []string {
 	return g.standbys
 }
 
-// findUnread returns the oldest buffered request that the table has not read and may need for samples up to upTo. Its
-// item is nil if there is none. The caller holds g.lock. upTo is a sample time. It limits the reading only once the
-// table holds many samples.
+// findUnread returns the oldest buffered request of any standby that the table has not read. Its item is nil if there
+// is none. While the table holds many samples, it passes over a standby that has already been read beyond the sample
+// time upTo. The caller holds g.lock.
 func (f *tables) findUnread(g *groupTable, upTo int64) (next unreadRequest) {
 	for _, name := range f.standbysOf(g) {
 		at := g.read[name]
@@ -64,9 +64,10 @@ func (f *tables) findUnread(g *groupTable, upTo int64) (next unreadRequest) {
 	return next
 }
 
-// load decodes the request, or takes its scan from the goroutine that is buffering it. It needs no lock. It returns
-// false if there is no request, or no memory for it now. For an unreadable request it returns true and leaves next.rq
-// nil, so that hold moves past the request.
+// load gets the decoded body of the buffered request next, for the table to read. It takes the scan from the goroutine
+// that is buffering the request if it can, and otherwise decodes the request. It needs no lock. It returns false if
+// there is no request, or no memory for it now. For an unreadable request it returns true and leaves next.rq nil, so
+// that hold moves past the request.
 func (f *tables) load(g *groupTable, next *unreadRequest) bool {
 	if next.item == nil {
 		return false
@@ -141,9 +142,10 @@ func (f *tables) readUpTo(g *groupTable, upTo int64) {
 // are decoded in the meantime.
 const scannedWait, scannedAfterMax = 100 * time.Millisecond, 8
 
-// readScanned passes a request that has just been buffered to the table, which avoids scanning it a second time. If the
-// table is busy or behind, the request is left to readStandbys. It reads the earlier unread requests first, and stops
-// once the request's scan has been taken from f.scans.
+// readScanned lets the table read the request with this id, which has just been buffered, while its decoded body is
+// still in f.scans. That saves decoding it a second time. The table reads in order of arrival, so up to about
+// scannedAfterMax earlier requests are decoded and read first. If the table is busy or further behind, the request is
+// left to the upkeep.
 func (f *tables) readScanned(ctx context.Context, g *groupTable, id fsm.RequestID) {
 	ctx, cancel := context.WithTimeout(ctx, scannedWait)
 	defer cancel()

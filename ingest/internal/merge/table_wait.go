@@ -86,9 +86,10 @@ type awaitedScrapes struct {
 	newest int64 // the request's newest sample time
 }
 
-// extendPause reports whether a request pauses for another step, which it does while the standby's scrapes in a are
-// still missing and it has time left. Fifty shards may pause at the same time, so this must cost much less than
-// decoding the request and taking it through the table again.
+// extendPause reports whether a request that is waiting for a standby's scrapes should pause for another pauseStep. It
+// lets the table read newly buffered requests, and returns true if some of the scrapes in a are still missing and the
+// request has time left. Fifty shards may pause at the same time, so this must cost much less than decoding the request
+// and taking it through the table again.
 func (f *tables) extendPause(ctx context.Context, w *write, a *awaitedScrapes) bool {
 	g := a.group
 	if o, err := f.tryTable(ctx, g); o != nil || err != nil {

@@ -95,8 +95,8 @@ func (m *Merger) Write(ctx context.Context, rq *decode.Request, turn Turn) (Writ
 // stored returns how many samples of a decoded request are in the log once it is written.
 func (w *write) stored() uint64 { return w.Scan.Counts.Samples() - w.deduplicated }
 
-// unwritten returns the counts of what the request contained but its batches do not. The state counts only the batches
-// by itself.
+// unwritten returns the counts of what the request contained but its batches do not: deduplicated samples, rejected
+// series and rejected exemplars. The state counts the samples in batches automatically, and must be told about these.
 func (w *write) unwritten() commit.Unwritten {
 	return commit.Unwritten{
 		Source: w.Source, Deduplicated: w.deduplicated, Rejections: w.Scan.Rejections(), Exemplars: w.Scan.Rejected.Exemplars,
