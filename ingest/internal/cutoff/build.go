@@ -99,8 +99,9 @@ func (b *Builder) addScrape(address uint64, at int64) {
 	}
 }
 
-// Begin records the first entry of the part of the log that is read for the switchover. A series that is missing from
-// this part ended before that entry.
+// Begin is called with the first log entry that is read for the switchover, and lowers the default cutoff to that
+// entry's time. If the former source had a series that is missing from the entries read, it must have ended before
+// then.
 func (b *Builder) Begin(e *recent.Entry) { b.cutoffs.others = min(b.cutoffs.others, e.Time) }
 
 // Wants reports whether an entry of the group may set a cutoff that is not known yet. Batches without a source and

@@ -21,8 +21,9 @@ func fingerprintOf(value float64) newest {
 	return max(newest(math.Float64bits(value)*0x9e3779b97f4a7c15>>48)&fingerprintMask, lowestBit)
 }
 
-// mayBeCopied reports whether a logged sample from source can show that its series is pushed, if the new source sends
-// the same sample. The new source's own fills cannot show that.
+// mayBeCopied reports whether a logged sample from source should get a fingerprint. If the new source later sends the
+// same sample, the series must have been pushed to both. That conclusion is wrong if the logged sample is one of the
+// new server's own fills, so that server's samples get none, except after a change of path.
 func (b *Builder) mayBeCopied(source string) bool {
 	return b.of.Path != nil || fsm.ServerOf(source) != fsm.ServerOf(b.of.Source)
 }

@@ -74,11 +74,11 @@ func (c *Cutoffs) scrapedBy(r Request) int64 {
 	return max(r.BufferedAt, r.Counts.MaxTime)
 }
 
-// isScrapedAfterOthers reports whether all samples of a request were scraped after the default cutoff, c.others,
-// whatever their timestamps. The former source then cannot be assumed to have delivered its unlogged series. The new
-// source must be well past that time. The request must also have no sample up to that time in a series whose timestamps
-// in the log are recent: such a series does not lag, so its old sample shows that the request itself is old. The result
-// is false once the log is no longer kept for this switchover.
+// isScrapedAfterOthers reports whether a request was scraped after the default cutoff, c.others, even if its timestamps
+// are older, as with an exporter of cloud metrics. The former source then cannot be assumed to have delivered its
+// unlogged series. All shards of the new source must be past that time. The request must also have no sample up to that
+// time in a series whose logged timestamps are recent: such a series does not lag, so its old sample shows that the
+// request itself is old. The result is false once the log is no longer kept for this switchover.
 func (c *Cutoffs) isScrapedAfterOthers(r Request) bool {
 	if !c.state.HoldsLog() || !c.progress.hasPassed(c.others) {
 		return false

@@ -90,8 +90,9 @@ func (c *Closer) findOwnTargets() map[*target]bool {
 	return own
 }
 
-// isOnlyScrapedByStandby reports whether the standby has this `up` series, and the log's first sample of it after the
-// gap is either missing or one of the standby's fills.
+// isOnlyScrapedByStandby reports whether only the standby scrapes the target of this `up` series. The standby must have
+// the series, and the log must have either no sample of it after the gap, or one with the timestamp of a standby's
+// scrape. Such a sample was stored from the standby, so it does not show that the current source has the target.
 func (c *Closer) isOnlyScrapedByStandby(up *series) bool {
 	_, isFill := up.target.search(up.after.time)
 	return up.isOfStandby() && (isFill || !up.after.exists())

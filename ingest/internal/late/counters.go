@@ -55,7 +55,9 @@ func (s *series) wouldDecrease(r wire.Reading) bool {
 	return s.values.isBehindLog || s.fallsAtFirstEdge(r) || s.fallsAtLastEdge(r)
 }
 
-// fallsAtFirstEdge reports whether r is lower than the log's sample before the gap, with no reset between them.
+// fallsAtFirstEdge reports whether the standby's sample r is lower than the log's sample before the gap, with no reset
+// between them. Storing r would then make rate() see a reset that did not happen. s.values.first is the standby's first
+// value after that sample, and firstFall is the time at which its values first decrease.
 func (s *series) fallsAtFirstEdge(r wire.Reading) bool {
 	hasFallen := s.values.firstFall != never
 	switch {
@@ -69,8 +71,9 @@ func (s *series) fallsAtFirstEdge(r wire.Reading) bool {
 	return r.Value < s.before.value
 }
 
-// fallsAtLastEdge reports whether r is higher than the log's sample after the gap, and the standby shows no reset after
-// r.
+// fallsAtLastEdge reports whether the standby's sample r is higher than the log's sample after the gap, and the standby
+// shows no reset after r (lastFall is the time of its last one). Storing r would then make rate() see a reset that did
+// not happen.
 func (s *series) fallsAtLastEdge(r wire.Reading) bool {
 	return r.Value > s.after.value && s.values.lastFall <= r.Time
 }

@@ -58,8 +58,9 @@ func (s *series) lacksLastScrape() bool {
 	return s.target.hasUp && s.wasLive && s.before.time < s.target.lastLogged
 }
 
-// judgeReplacement judges a standby's sample for a series that lacks the target's last scrape before the gap. The other
-// series of the target do not need the standby's scrape of that round, but this one has a hole there.
+// judgeReplacement judges a standby's sample for a series that is missing from the log's last scrape of its target
+// before the gap. The other series of the target do not need the standby's scrape of that round, but this series has a
+// hole there. The sample may be stored if its scrape succeeded and is whole, and its own series has no objection.
 func (c *Closer) judgeReplacement(s *series, r wire.Reading) objection {
 	sc := c.scrapeAt(s.target, r.Time)
 	switch {

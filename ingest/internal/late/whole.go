@@ -31,8 +31,10 @@ func (c *Closer) expectedFrom(s *series) int64 {
 	return forever
 }
 
-// markScrapesWithout sets lacksSeries on the target's scrapes between s.expectedSince and until, from which s is
-// missing.
+// markScrapesWithout marks the standby's scrapes from which s is missing as incomplete (lacksSeries). These are its
+// target's scrapes after s.expectedSince, usually the series' previous sample, and before until, its next one. The
+// series had no stale marker, so its shard is late or lost. It does nothing for a series that cannot be expected in
+// every scrape.
 func (c *Closer) markScrapesWithout(s *series, until int64) {
 	g := s.target
 	switch {

@@ -33,9 +33,9 @@ func (q *request) reaches(g *fsm.GapRecord) bool {
 	return g.Reaches(q.samples) && q.samples.To <= g.Reach().To+gapNear.Milliseconds()
 }
 
-// awaits reports whether the request must still be examined for g. A provisional gap has ID 0. The request awaits a
-// provisional gap for as long as it reaches that gap. Final gaps are numbered in order, and q.lastGap is the last one
-// for which the request was examined.
+// awaits reports whether the request may have samples of the gap g, and has yet to be examined for it. No request is
+// examined for a provisional gap, which has ID 0, so it waits until the gap is final. Final gaps are numbered in order,
+// and q.lastGap is the last one for which the request was examined.
 func (q *request) awaits(g *fsm.GapRecord) bool {
 	return q.reaches(g) && (g.ID == 0 || g.ID > q.lastGap)
 }
@@ -138,8 +138,8 @@ func (r *round) storeGapSamples(ctx context.Context, g *fsm.GapRecord, waiting [
 }
 
 // giveUp excludes requests from later rounds for this gap, once they have stopped waiting for a missing shard or cannot
-// be judged. Otherwise, if the missing shard arrived after all, its scrapes would look complete, but only that shard's
-// part of them would be written.
+// be judged. Their incomplete scrapes were not written. If the requests still counted when the missing shard arrived
+// after all, these scrapes would look complete, and only that shard's part of them would be written.
 func giveUp(requests []*request, g *fsm.GapRecord) {
 	for _, q := range requests {
 		q.lastGap = g.ID

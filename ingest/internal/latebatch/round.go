@@ -47,8 +47,9 @@ func gapsByGroup(state State) map[fsm.GroupID][]fsm.GapRecord {
 	return byGroup
 }
 
-// begin forgets the requests that have left the buffer, records which ones must stay, and reports whether the round
-// should run. It should if any request still needs work, and the pause after the server's last round is over.
+// begin prepares a round and reports whether it should run. It forgets the listed requests that have left the buffer,
+// records the oldest one that must stay there (neededFrom), and copies the list. The round should run if any request
+// still needs work, and the pause after the server's last round is over.
 func (r *round) begin() (isDue bool) {
 	oldest, _ := r.deps.Standbys.OldestArrival(r.source)
 	r.mu.Lock()
@@ -67,8 +68,9 @@ func (r *round) begin() (isDue bool) {
 	return !r.deps.Now().Before(s.pausedUntil)
 }
 
-// firstNeeded returns the index of the first request that must stay in the buffer, or -1. A request that is already
-// written stays while it shares scrapes with a waiting request, because those scrapes would look incomplete without it.
+// firstNeeded returns the index of the first request that must stay in the buffer, or -1. A request stays if it may be
+// an import, has samples left for late batches, or waits for a gap. A request that is already written also stays while
+// it may share scrapes with a waiting request, because those scrapes would look incomplete without it.
 func (r *round) firstNeeded(requests []*request) int {
 	waitingFrom := int64(math.MaxInt64)
 	for _, q := range requests {
