@@ -61,8 +61,9 @@ func (c *compression) newEntry(b *fsm.Batch) []byte {
 	return c.newPackedEntry(b)
 }
 
-// Pack recompresses a request's only batch in place, so that ProposeRequest does not have to do it under the lock of
-// the group's table. A request with several batches is left unchanged, because their sizes are part of their id.
+// Pack recompresses a request's only batch in place, to save disk space while a backlog is growing. Otherwise it does
+// nothing. Calling it early spares ProposeRequest that work under the lock of the group's table. A request with several
+// batches is left unchanged, because their sizes are part of their id.
 func (l *Log) Pack(protocol wire.Protocol, parts []wire.Part) {
 	if len(parts) != 1 || !l.compression.takeBudget(len(parts[0].Body)) {
 		return

@@ -138,7 +138,7 @@ func (c *Counters) countsOf(s standby.Source) *sourceCounts {
 	return counts
 }
 
-// addRejected adds rejected samples by reason. It skips rejections without samples, such as those of exemplars.
+// addRejected adds rejected samples by reason. It skips rejections without samples, such as rejected exemplars.
 func (s *sourceCounts) addRejected(list decode.Rejections) {
 	for _, r := range list {
 		if r.Samples == 0 {
@@ -189,7 +189,7 @@ func (c *Counters) AddBeforeResponse(ctx context.Context, rq *decode.Request, u 
 	return nil
 }
 
-// Commit commits all counters, including those of the standby buffer.
+// Commit commits all counters, including the standby buffer's counts of requests.
 func (c *Counters) Commit(ctx context.Context) error {
 	if !c.over.Load() {
 		changes := c.deps.StandbyCounts()

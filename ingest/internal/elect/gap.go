@@ -75,9 +75,10 @@ func (e *Elector) awaitStandby(rq *decode.Request) error {
 	return merge.ErrAwaitsStandby
 }
 
-// decideAtGap applies the switchover rule repeatedly, until the rule names a standby that shares a target with the
-// request. mustWait is true while such a standby may still appear. Once the wait is over, a standby that has more
-// targets than the request is chosen as a fallback, because the request may be atypical.
+// decideAtGap chooses a standby that should take over because the live request rq begins after a gap. It asks the
+// switchover rule repeatedly, until the rule names a standby that shares a target with the request; due is then true.
+// mustWait is true while such a standby may still appear. Once the wait is over, a standby that has more targets than
+// the request is chosen as a fallback, because the request may be atypical.
 func (e *Elector) decideAtGap(ctx context.Context, rq *decode.Request) (change fsm.Switchover, due, mustWait bool) {
 	id, until, wanted := rq.Source.Group, rq.Scan.Counts.MinTime, addressesOf(rq.Scan)
 	var unproven []string

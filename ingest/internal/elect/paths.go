@@ -38,8 +38,8 @@ type pathEnd struct {
 	within fsm.Period
 }
 
-// readEnds returns the last requests of each spare path of the current server. The path with the newest sample inside p
-// comes first. The bounds of p are exclusive.
+// readEnds reads the last buffered requests of each spare path of the current server, and finds which of their sample
+// times lie strictly inside p. The path with the newest such sample comes first, because it has got furthest.
 func (e *Elector) readEnds(ctx context.Context, g *fsm.Group, p fsm.Period) (ends []pathEnd, err error) {
 	for _, name := range g.SourcesNamed(fsm.ServerOf(g.Current)) {
 		if name == g.Current {
@@ -186,8 +186,9 @@ func (e *Elector) WatchPathEnds(ctx context.Context, interval time.Duration) {
 	}
 }
 
-// examineSilentGroups examines at most one silent group, and returns the groups that are known to have no further
-// samples. before is its previous result; groups that have not changed since then are skipped.
+// examineSilentGroups looks for silent groups in which a spare path has samples that are missing from the log. Each
+// check reads the log, so it examines at most one group per call. It returns the groups that are known to have no such
+// samples. before is its previous result; a group in it is skipped until its epoch or newest sample changes.
 func (e *Elector) examineSilentGroups(ctx context.Context, before map[fsm.GroupID]examinedEnd) map[fsm.GroupID]examinedEnd {
 	examined := map[fsm.GroupID]examinedEnd{}
 	isDue := true // for one group: all may fall silent at once
@@ -222,8 +223,9 @@ func (e *Elector) examineGroup(ctx context.Context, id fsm.GroupID) (hasNothingM
 	return false
 }
 
-// findPathWithMore returns the furthest spare path that has samples missing from the log. These need not be newer than
-// the log's samples: the path in use may have stopped in the middle of a scrape.
+// findPathWithMore returns a spare path whose last buffered requests have samples that are missing from the log. It
+// prefers the path with the newest samples. The missing samples need not be newer than the log's: the path in use may
+// have stopped in the middle of a scrape.
 func (e *Elector) findPathWithMore(ctx context.Context, g *fsm.Group) (to standby.Source, isFound bool, err error) {
 	ends, err := e.readEnds(ctx, g, e.afterAccepted(g.ID))
 	for _, end := range ends {

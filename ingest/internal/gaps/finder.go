@@ -75,13 +75,12 @@ func New(d Deps) *Finder {
 	return f
 }
 
-// inherit restores a group from the replicated state. It continues with the previous leader's interval and provisional
-// gaps. A gap that begins before now is attributed to highlander being unavailable (awayUntil), unless the previous
-// leader had already found the group silent for another reason.
+// inherit restores a group from the replicated state for a new leader, with the previous leader's interval and
+// provisional gaps. A gap that begins before now is attributed to highlander being unavailable (awayUntil).
 //
-// A provisional record without an end (To is 0) is such a silence: it began at sample time From, and was noticed at
-// Found. If writes were being rejected then, rejectedUntil keeps that as its cause. lastUp starts at the newest scrape,
-// so that `up` does not seem to have disappeared.
+// The exception is a silence that the previous leader had already recorded, as a provisional gap without an end (To is
+// 0). It began at sample time From, was noticed at Found, and keeps its cause. lastUp, the time when the group last had
+// `up`, starts at the newest scrape, so that `up` does not seem to have disappeared.
 func inherit(known *fsm.Group, w *fsm.GapWatch, now time.Time) *group {
 	g := &group{id: known.ID, intervalEstimator: intervalEstimator{interval: w.Interval, hasUp: w.HasUp}, awayUntil: now.UnixMilli()}
 	g.usualPause = time.Duration(w.Interval) * time.Millisecond

@@ -154,8 +154,8 @@ func (g *group) endPause() {
 	g.silentSince = 0
 }
 
-// observeExcerpt records a standby's samples that are written to the log. It decodes them only if they can advance the
-// group or narrow a gap.
+// observeExcerpt records the scrape times of an excerpt, such as a standby's samples that fill a hole. It decodes the
+// excerpt only if it has samples newer than the group's newest scrape, or there is a provisional gap to narrow.
 func (g *group) observeExcerpt(part wire.Part, protocol wire.Protocol, present int64, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -229,8 +229,9 @@ func (g *group) addProvisional(gap provisionalGap) {
 	g.provisional = append(g.provisional, gap)
 }
 
-// reviewIdle turns the period without targets into a gap if the same targets are scraped again: service discovery had
-// lost them temporarily. If only new targets follow, nothing is missing.
+// reviewIdle turns the group's idle period into a provisional gap if a watched series that had ended is among scrapes:
+// service discovery had lost its target temporarily. If only new targets follow, nothing is missing, and the idle
+// period is forgotten once the group has an interval again.
 func (g *group) reviewIdle(scrapes []scrape, now time.Time) {
 	if g.idle.To == 0 {
 		return

@@ -80,8 +80,8 @@ func (r *Router) authorizeAndTrack(rq *Request) (err error) {
 	return nil
 }
 
-// admitStandby puts a standby's request into the standby buffer. It tells the tracker whether that failed, because the
-// source's samples are then newer than those that the tracker has seen.
+// admitStandby puts a standby's request into the standby buffer, and tells the tracker whether that failed. After a
+// failure, the standby has newer samples than the tracker has seen.
 func (r *Router) admitStandby(ctx context.Context, rq *Request) (Answer, error) {
 	return r.buffer(ctx, rq, func() error {
 		err := r.deps.Merger.Buffer(ctx, &rq.Request)

@@ -57,9 +57,9 @@ func (rq *Request) readAudited(p fsm.Period) tracker.Audited {
 	return a
 }
 
-// readSeriesOfRound returns samples from which the tracker can learn the scrape interval: those of `up` if isOnlyUp is
-// set, and otherwise those of any series. The tracker watches only a few series, so a large request then contributes a
-// fixed sixteenth of its series, chosen by hash.
+// readSeriesOfRound returns samples from which the tracker can learn the scrape interval. If isOnlyUp is set, it
+// returns only samples of `up`. Otherwise any series will do. The tracker watches only a few series, so a large request
+// then contributes a fixed sixteenth of its series, chosen by hash.
 func (rq *Request) readSeriesOfRound(isOnlyUp bool) []tracker.Scrape {
 	const large, share = 1000, 16
 	if isOnlyUp {

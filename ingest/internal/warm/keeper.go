@@ -218,9 +218,9 @@ func (k *Keeper) factsOf(id fsm.GroupID, o *Options) rebuild.Facts {
 	return facts
 }
 
-// expire ages a table each time the log's margin has moved past the point of the previous ageing, not once a minute as
-// a leader does. A table keeps everything that it has seen since the previous ageing, so it never knows less than a
-// newly built table.
+// expire makes a table forget old series. It does so only once the start of the log's margin has passed the entry at
+// which the table was last aged, not once a minute as a leader does. The table keeps every series that it has seen
+// since that entry, so it never knows less than a table that is newly built from the margin.
 func (k *Keeper) expire(t *table) {
 	start := k.deps.State.MarginStart()
 	t.ForgetPostponed(start)
