@@ -23,7 +23,9 @@ const (
 	IgnoredBelowLevel  = route.IgnoredBelowLevel // it names a tenant or a path, which needs a higher feature level
 )
 
-// whyHeaderIsIgnored returns an Ignored.Reason, or nothing for a header that is obeyed, or that changes nothing at a storage.
+// whyHeaderIsIgnored returns the Ignored.Reason for an HTTP header, in canonical form, that the sender probably expects
+// to have an effect: an unconfigured tenant header, one that a storage would obey, or an unknown one that looks like
+// highlander's own. It returns "" for a header that highlander obeys, and for any other.
 func (o *Options) whyHeaderIsIgnored(name string) string {
 	switch name {
 	case "Content-Type", "Content-Encoding", "Content-Length", "User-Agent", "X-Prometheus-Remote-Write-Version",

@@ -32,10 +32,9 @@ type LateResult struct {
 	Reason   string // why they are bad
 }
 
-// WriteLate writes a request into the log as late batches. It works only on the leader, and needs fsm.Level5. An error
-// that wraps fsm.ErrInvalid or fsm.ErrUnknown is permanent: a retry would fail too. Late batches are log entries whose
-// samples may be older than those that the log already has. fsm.Level5 is the feature level, or version of the log's
-// formats, that introduced them.
+// WriteLate writes an operator's request into the log as late batches: entries whose samples may be older than the
+// log's newest ones. It works only on the leader, and only once the cluster's log format is at fsm.Level5 or later. An
+// error that wraps fsm.ErrInvalid or fsm.ErrUnknown is permanent: a retry would fail too.
 func (h *Handler) WriteLate(ctx context.Context, r LateRequest) (LateResult, error) {
 	if !h.countRequestInFlight() {
 		return LateResult{}, errStopping

@@ -106,8 +106,8 @@ func (h *Handler) RecentlyCutOff() map[fsm.GroupID]CutOff {
 // Overload describes a group with which the leader does not keep up.
 type Overload = merge.Overload
 
-// Overloads returns the groups whose samples wait on this node for over a minute, or whose fills it has had to suspend.
-// Only the leader has any.
+// Overloads returns the groups that this node cannot keep up with: their buffered samples have waited for over a
+// minute, or it has had to stop filling missed scrapes from their standbys. Only the leader has any.
 func (h *Handler) Overloads() []Overload {
 	if l := h.leadership.Load(); l != nil {
 		return l.merger.Overloads()
@@ -134,8 +134,8 @@ func (h *Handler) CrowdedGroups() []fsm.GroupID {
 	return nil
 }
 
-// fillBytes returns the memory that the tables of all groups take. On a follower, these are the series tables that it
-// prepares in case it is elected.
+// fillBytes returns the memory of all groups' series tables, from which the leader fills missed scrapes with a
+// standby's samples. On a follower, these are the tables that it prepares in case it is elected.
 func (h *Handler) fillBytes() float64 {
 	if l := h.leadership.Load(); l != nil {
 		return float64(l.merger.TableBytes())

@@ -10,8 +10,9 @@ import (
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
-// AddSourceToState adds a standby to the replicated state, so that an operator's command can name the standby. Otherwise the state would
-// learn the name only with the next counters. It does not add a source that this leader has never seen.
+// AddSourceToState adds a standby to the replicated state now, so that an operator's command can name it. Otherwise the
+// state would learn the name only with the next periodic commit of the sample counters. It does not add a source that
+// this leader has never seen.
 func (h *Handler) AddSourceToState(ctx context.Context, id fsm.GroupID, source string) error {
 	l := h.leadership.Load()
 	if l == nil {
@@ -23,10 +24,10 @@ func (h *Handler) AddSourceToState(ctx context.Context, id fsm.GroupID, source s
 	return l.counters.Commit(ctx)
 }
 
-// ForgetSource makes the leader forget a source and all its paths, and drops its buffered requests. An operator's
-// command calls it before removing the source from the replicated state. A source that is current or has buffered
-// requests must be silent, because its next request would bring it back. Requests that arrive during the call stay in
-// the buffer. A path is one remote_write entry of a server that has an entry for each node.
+// ForgetSource makes the leader forget a source, and drops its buffered requests. If the server sends through several
+// remote_write entries (paths), it forgets all of them. An operator's command calls it before removing the source from
+// the replicated state. A source that is current or has buffered requests must be silent, because its next request
+// would bring it back. Requests that arrive during the call stay in the buffer.
 func (h *Handler) ForgetSource(ctx context.Context, id fsm.GroupID, source string) error {
 	l, latest := h.leadership.Load(), h.standbys.LatestArrival()
 	state, _ := h.state.Group(id)

@@ -64,8 +64,9 @@ type Tally struct {
 	isLogged  atomic.Bool
 }
 
-// Begin starts counting the outcomes of a request with the given number of samples. If the request was read before, the
-// samples that were stored then will look covered now, but still count as stored.
+// Begin resets the outcomes before the leader compares a request, which has this many samples, with the log. A request
+// may be compared again. The samples that were stored the first time will then look covered, so their number moves to
+// storedApart, and Close still counts them as stored.
 func (t *Tally) Begin(samples uint64) {
 	t.samples.Store(uint32(samples))
 	t.isRead.Store(true)

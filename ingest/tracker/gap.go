@@ -81,9 +81,10 @@ func (t *Tracker) DecideAtGap(
 	return change, due, mayCome && now.Sub(g.gapWait.since) < policy.FailoverTimeout
 }
 
-// possibleStandbys returns the standbys that may have been alive when the group's newest sample was accepted. That
-// includes standbys that have sent only to earlier leaders, because nothing more is known about them. The caller holds
-// mu.
+// possibleStandbys returns the standbys that may have samples for a gap after the group's newest accepted sample: those
+// that are still sending, or whose own newest sample is at most two silence timeouts older. While this leader is new,
+// it includes standbys that have sent only to earlier leaders, because nothing more is known about them. The caller
+// holds mu.
 func (g *group) possibleStandbys(state *fsm.Group) (names []string) {
 	for name, s := range g.sources {
 		mayCatchUp := s.newest > 0 && !s.isSilent(g.deps.Now())

@@ -20,7 +20,7 @@ const (
 	labelsPerSecond = 12
 	labelsPeriod    = 15 * time.Minute // after which a survey begins anew, because labels change
 	labelsRequests  = 12               // how many requests a survey needs
-	labelsMixed     = 4                // how many of them must have several targets, to show that a label is not that of a target
+	labelsMixed     = 4                // how many of them must have several targets, to rule out a target label
 	labelsMax       = 32
 	labelValuesMax  = 4
 	labelBytesMax   = 64
@@ -51,9 +51,9 @@ type candidate struct {
 	variesInSender bool
 }
 
-// NeedsLabels reports whether the caller should pass a decoded request's labels to NoteLabels. Each call counts against
-// labelsPerSecond. The survey looks for an external label that tells the group's servers apart. It needs no more
-// requests once no candidate is left, and starts over every labelsPeriod.
+// NeedsLabels reports whether the caller should pass a decoded request's labels to NoteLabels. The tracker uses them to
+// look for an external label that tells the group's servers apart. It wants at most labelsPerSecond requests per
+// second, and none once every candidate label is ruled out. The search starts over every labelsPeriod.
 func (s *Source) NeedsLabels() bool {
 	g := s.group
 	g.mu.Lock()
@@ -69,7 +69,9 @@ func (s *Source) NeedsLabels() bool {
 	return (survey.requests == 0 || len(survey.candidates) > 0) && survey.inSecond <= labelsPerSecond
 }
 
-// NoteLabels notes the labels that all series of a request have in common, without those that name the source.
+// NoteLabels records the labels that the series of a request have in common, without the replica labels. host is the
+// sender's address. A common label whose value differs between requests is probably an external label that tells the
+// group's servers apart; see DifferingLabels.
 func (s *Source) NoteLabels(common []wire.Label, host string) {
 	g := s.group
 	g.mu.Lock()

@@ -30,17 +30,19 @@ type overlapCheck struct {
 	firstScrape, lastScrape time.Time
 }
 
-// NeedsOverlap reports whether NoteOverlap should get the scrapes of a decoded request. That is so for a standby in a
-// group that is pinned or has fills disabled, until the standby has sent a target that the current source also has.
+// NeedsOverlap reports whether the caller should pass a decoded request's `up` samples to NoteOverlap, which checks
+// whether a standby is really a replica. That is needed only in a group that discards all samples of standbys, because
+// it is pinned or has fills disabled, and only until the standby has sent a target that the current source also has.
 func (s *Source) NeedsOverlap() bool {
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
 	return s.needsOverlap()
 }
 
-// needsOverlap reports whether s is a standby that has yet to show a target in common with the current source. It
-// applies only if the group is pinned or has fills disabled; group.uncompared is then the current source, and otherwise
-// nil. The caller holds mu.
+// needsOverlap reports whether s is a standby that has not yet sent a target that the current source also scrapes, and
+// so may not be a replica. This check applies only in a group that is pinned to one source, or does not fill missed
+// scrapes from standbys. group.uncompared is the current source of such a group, and otherwise nil. The caller holds
+// mu.
 func (s *Source) needsOverlap() bool {
 	current := s.group.uncompared
 	if current == nil || current == s || s.neverCurrent || s.group.isSpare(s.Name) {
@@ -59,9 +61,9 @@ func (s *Source) mayBeUnrelated() bool {
 	return len(s.group.uncompared.servers.targets) > 0 || !s.overlap.firstScrape.IsZero()
 }
 
-// isUnrelated reports whether a standby has had enough time to send a target that the current source also has, and has
-// sent none. The caller holds mu. Such a standby is not a replica, so discarding its samples loses data, which the
-// status reports. A round is the time in which a source scrapes each target once.
+// isUnrelated reports whether a standby has sent no target that the current source (group.uncompared) also scrapes,
+// although it has had at least two scrape intervals to do so. Such a standby is not a replica, so discarding its
+// samples loses data, which the status reports. The caller holds mu.
 func (s *Source) isUnrelated(now time.Time) bool {
 	current := s.group.uncompared
 	if !s.mayBeUnrelated() || s.overlap.with != current {

@@ -76,9 +76,9 @@ func (s *Source) runningAudit() *audit {
 	return nil
 }
 
-// isAudited reports whether each request of a source must be decoded now. The caller holds mu. That is so while an
-// audit compares it with the other paths (remote_write entries) of its server, unless it has fallen too far behind to
-// be compared.
+// isAudited reports whether each request of s must be decoded now, because an audit is comparing its samples with the
+// other paths (remote_write entries) of its server. A path that has fallen too far behind is no longer compared. The
+// caller holds mu.
 func (s *Source) isAudited() bool {
 	a := s.runningAudit()
 	return a != nil && !a.paths[s.Name].isBehind

@@ -59,9 +59,10 @@ func (g *group) forgetPaths(server string) {
 	delete(g.pathInUse, server)
 }
 
-// choosePaths replaces each path in use that has fallen behind another path. A change makes the table of fills read the
-// standby buffer again, so the few seconds by which healthy queues differ do not cause one. The path in use is the
-// remote_write entry that represents its server. For the current server, it is always the current source.
+// choosePaths updates which remote_write entry (path) represents each server that sends through several. For the
+// current server, that is always the current source. A standby's path is replaced if it is gone, or has clearly fallen
+// behind another path. A change makes the leader read that standby's buffered requests again, so the few seconds by
+// which healthy queues differ do not cause one.
 func (g *group) choosePaths(current string) {
 	for name, s := range g.sources {
 		server := fsm.ServerOf(name)
@@ -109,10 +110,9 @@ func (t *Tracker) IsGroupSilent(id fsm.GroupID) bool {
 	return true
 }
 
-// leaveOutSpares removes the standbys' spare paths from arrivals, so that a standby takes over through its path in use,
-// whose requests have been examined and counted. A spare path is kept if the path in use has missed a request or is
-// behind. arrivals is the input of the switchover rule. A path is one of several remote_write entries of a server, and
-// all but the one in use are spare.
+// leaveOutSpares removes redundant candidates from arrivals, the input of the switchover rule. A standby may send
+// through several remote_write entries (paths), and should take over through the one in use, whose requests have been
+// examined and counted. So its other paths are removed, unless the path in use has missed a request or is behind.
 func (g *group) leaveOutSpares(arrivals map[string]fsm.Arrival, state *fsm.Group) {
 	for name, spare := range arrivals {
 		server := fsm.ServerOf(name)

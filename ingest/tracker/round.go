@@ -19,8 +19,8 @@ const sparseSpacing = 2500 * time.Millisecond
 
 // leastInterval returns a lower bound for the usual request interval of the group's sources, or 0 if none is needed. A
 // source counts as silent, and may be replaced, after a multiple of that interval. With a long scrape interval
-// (knownRound) and few targets, deleting some pods can leave a pause of up to a whole scrape interval, which is longer
-// than any pause so far. The bound keeps such a pause from counting as silence.
+// (knownRound) and few targets, deleting some pods can leave a pause of up to a whole scrape interval. The bound keeps
+// such a pause from counting as silence. sendDeadline is Prometheus' default batch_send_deadline.
 func (g *group) leastInterval() time.Duration {
 	if slow := g.slowInterval(); slow > 0 {
 		return slow
@@ -33,8 +33,8 @@ func (g *group) leastInterval() time.Duration {
 }
 
 // NeedsSeries reports whether the caller should pass a decoded request's series to NoteSeries, and whether only `up` is
-// wanted. Series are needed for a few minutes at most. The tracker learns the scrape interval from them, while it knows
-// none and the source is new to this leader.
+// wanted. The tracker learns the group's scrape interval from them. It needs them only while it knows no interval and
+// the source is new to this leader, which is a few minutes at most.
 func (s *Source) NeedsSeries() (isNeeded, isOnlyUp bool) {
 	g := s.group
 	g.mu.Lock()
@@ -42,9 +42,9 @@ func (s *Source) NeedsSeries() (isNeeded, isOnlyUp bool) {
 	return g.knownRound == 0 && g.seriesRound == 0 && s.pace.isNew(), g.hasUp
 }
 
-// NoteSeries learns the length of a round from samples of any series, treating each series like a target. A round is
-// the scrape interval; a pause of that length must not count as silence. The result is capped at one minute, or at
-// slowestRound if the group has `up`.
+// NoteSeries learns the group's scrape interval (seriesRound) from the shortest distance between two samples of any
+// series, so that a pause of that length does not count as silence. s.sampled keeps the samples until a series has come
+// twice. The result is capped at one minute, or at five minutes if the group has `up`.
 func (s *Source) NoteSeries(samples []Scrape) {
 	g := s.group
 	g.mu.Lock()
@@ -59,8 +59,9 @@ func (s *Source) NoteSeries(samples []Scrape) {
 	}
 }
 
-// noteSendsUp records that a request has the metric `up`. The first time in a group, it discards the round learned from
-// other series, because those may be more frequent than scrapes, as rules can be.
+// noteSendsUp records that a request of s has the metric `up`. The first time in a group, it discards the scrape
+// interval that was estimated from other series (seriesRound), and the samples kept for that estimate. Those series may
+// be more frequent than scrapes, as recording rules can be.
 func (s *Source) noteSendsUp() {
 	s.sendsUp = true
 	g := s.group

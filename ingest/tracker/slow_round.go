@@ -46,8 +46,8 @@ func (g *group) slowRound() time.Duration {
 	return min(round, slowestRound)
 }
 
-// presumedRound guesses the round of a group before this leader has seen any target twice: the interval in the
-// replicated state, or else slowestRound. It returns 0 if the group has no `up`. A round is the scrape interval.
+// presumedRound guesses a group's scrape interval before this leader has seen any target twice. It returns the interval
+// that earlier leaders have recorded in the replicated state, or else five minutes, and 0 if the group has no `up`.
 // Guessing too long only delays a switchover, whereas guessing too short causes a needless one.
 func (g *group) presumedRound() time.Duration {
 	var watch fsm.GapWatch

@@ -6,7 +6,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// TargetComparison compares the targets of a standby with those of the current source. fsm.Arrival has the same fields.
+// TargetComparison compares a standby's targets with the current source's. fsm.Arrival has the same fields.
 type TargetComparison struct {
 	LacksTargets    bool
 	CurrentLacksFor time.Duration
@@ -28,8 +28,9 @@ func (t *Tracker) NoteTargets(id fsm.GroupID, epoch uint64, standbys map[string]
 	}
 }
 
-// compareTargets returns how a standby's targets compare with the current source's. Until the first comparison in an
-// epoch or under a new leader, a source that was replaced for lacking targets is assumed to still lack them. The caller
+// compareTargets returns how a standby's targets compare with the current source's, as last reported to NoteTargets.
+// isCompared is false if there is no such result for the present epoch, as just after a switchover or an election.
+// Until the first comparison, a source that was replaced for lacking targets is assumed to still lack them. The caller
 // holds mu.
 func (g *group) compareTargets(state *fsm.Group, standby string) (c TargetComparison, isCompared bool) {
 	switch {
