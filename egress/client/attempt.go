@@ -30,8 +30,9 @@ type attempt struct {
 	seen   *sentHeaders
 }
 
-// sendOnce sends a body once, following redirects, and classifies the answer. Options.MaySend may withhold the request
-// first. A watch ends the attempt if it times out or stalls, and credentials are masked in the answer's text.
+// sendOnce sends a body once, following redirects, and classifies the answer. It sends nothing if Options.MaySend
+// returns an error. The attempt is cancelled if it times out or its connection stalls, and credentials are masked in
+// the answer's text.
 func (c *Client) sendOnce(ctx context.Context, r Request, body []byte, encoding string) Answer {
 	if err := ctx.Err(); err != nil {
 		return Answer{Outcome: Cancelled, Text: err.Error()}
@@ -81,9 +82,9 @@ func (t *attempt) followRedirects() Answer {
 	}
 }
 
-// exchange sends the request to one URL, and classifies the response. If that is a redirect, it returns the target as
-// well. A response whose body cannot be read to the end counts as a broken connection if the text could change its
-// meaning. If a forward proxy may have produced the error, the answer's text names the proxy.
+// exchange sends the request to one URL, and classifies the response. For a redirect it also returns the target. If the
+// response's body is cut off, and the outcome depends on that text, as for a refusal, the exchange counts as a broken
+// connection. If an error may come from a forward proxy, the answer's text names the proxy.
 func (t *attempt) exchange(way *route, target *url.URL) (a Answer, redirect *url.URL) {
 	req := t.newRequest(way.header, target)
 	resp, err := way.http.Do(req)
@@ -116,7 +117,7 @@ func (a *Answer) addNote(note string) {
 }
 
 // newRequest builds the POST for one URL, with the headers for its tenant, encoding and protocol version. A zstd body
-// gets the version header of VictoriaMetrics instead of the one of Prometheus.
+// gets VictoriaMetrics' version header instead of Prometheus'.
 func (t *attempt) newRequest(header http.Header, target *url.URL) *http.Request {
 	req := (&http.Request{Method: http.MethodPost, URL: target, Header: header}).Clone(t.ctx)
 	// The HTTP transport calls GetBody again if an old connection turns out to be closed before anything was written.
@@ -139,9 +140,10 @@ func (t *attempt) newRequest(header http.Header, target *url.URL) *http.Request 
 	return req
 }
 
-// classifyError classifies an exchange to which the destination gave no answer. It matters whether the request had
-// begun to be sent (e.hasBegun): the destination may then have stored it, which the outcome TimedOut or Answer.Cut
-// tells the caller.
+// classifyError turns an error without a response into an Answer, usually with the outcome Retry. If the request had
+// begun to be sent (e.hasBegun), the destination may have stored it; the outcome TimedOut or the flag Cut tells the
+// caller so. A stall right after the handshake adds a hint about the MTU to the text. The last case covers an HTTPS
+// connection that failed neither in TCP nor in TLS: a proxy has refused the tunnel.
 func (t *attempt) classifyError(err error, e exchange, target *url.URL) Answer {
 	a := Answer{Outcome: Retry, Text: errorText(err)}
 	cause, timeout := context.Cause(t.ctx), t.client.options.Timeout

@@ -53,10 +53,10 @@ type pool struct {
 // responds slowly. The caller holds the lock.
 func (p *pool) isConnectingCheap() bool { return !p.isMetered && time.Since(p.near) < farAgeMax }
 
-// isOld reports whether a line, which is a transport with one connection, should be replaced now. Replacing connections
-// spreads requests over new servers behind a load balancer, so it is done often where connecting is cheap. Connections
-// opened before the last call of retire are old at any age, but none is old shortly after a replacement has failed.
-// With a bandwidth limit (isMetered), age alone is no reason. The caller holds the lock.
+// isOld reports whether the connection of l should be replaced now. Replacing connections spreads requests over new
+// servers behind a load balancer, so it is done often where connecting is cheap, rarely otherwise, and never for age
+// alone with a bandwidth limit (isMetered). A connection that was opened before the last call of retire is old at any
+// age. Shortly after a new connection has failed, none is old. The caller holds the lock.
 func (p *pool) isOld(l *line) bool {
 	switch age := time.Since(l.conn.began); {
 	case time.Since(p.failed) < renewAgainAfter:
@@ -70,10 +70,10 @@ func (p *pool) isOld(l *line) bool {
 	}
 }
 
-// takeFree returns a line with a working connection, or nil. For a near destination the lines take turns, which spreads
-// the requests over its servers. For a far one it takes the most recently used line, whose TCP congestion window is
-// still open. A line is a transport with one connection, and isOld reports whether that connection is due to be
-// replaced.
+// takeFree removes an idle line (a transport with one connection) from the pool and returns it, or nil if no idle line
+// is connected. isOld reports whether its connection is due to be replaced. Where connecting is cheap, the lines take
+// turns, which spreads the requests over the destination's servers. Otherwise it takes the most recently used line,
+// whose TCP congestion window is still open.
 func (p *pool) takeFree() (l *line, isOld bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -92,9 +92,9 @@ func (p *pool) takeFree() (l *line, isOld bool) {
 	return nil, false
 }
 
-// takeSuccessor returns a line for a request that found no free line, or only an old one. It prefers a young free line
-// to a new one, so the pool shrinks to the number of requests in flight. A line is a transport with one connection, and
-// it is old once that connection is due to be replaced.
+// takeSuccessor returns a line (a transport with one connection) for a request that found no idle connection, or only
+// one that is due to be replaced. It creates a line only if the pool has no suitable one, so that the pool shrinks to
+// about the number of requests in flight.
 func (p *pool) takeSuccessor() (*line, error) {
 	if l := p.takeYoungOrSpare(); l != nil {
 		return l, nil
@@ -128,15 +128,16 @@ func (p *pool) putFree(l *line) {
 	}
 }
 
-// putSpare takes back a line (a transport with one connection) that has failed, or is replaced. It is kept for when a
-// new connection is needed, because the library may still be connecting it.
+// putSpare takes back a line (a transport with one connection) that has failed or was replaced. It is reused when a new
+// connection is needed, because net/http may still complete a connection that it has begun to open.
 func (p *pool) putSpare(l *line) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.spare = append(p.spare, l)
 }
 
-// patience returns how long a request waits for a new connection while a working one is free.
+// patience returns how long a request waits for a new connection to open, before it falls back to an existing one. The
+// time grows with how long the last connection took to open.
 func (p *pool) patience() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -28,8 +28,8 @@ var (
 	agentPage   = regexp.MustCompile(`<h2>vmagent</h2>|^vmagent\b`)
 )
 
-// AskProduct identifies the destination from its start page. Responses to writes do not distinguish VictoriaMetrics
-// from vmagent.
+// AskProduct fetches the destination's start page to tell VictoriaMetrics from vmagent, whose responses to writes look
+// the same. hasResponded is false after a network error or a 5xx, so that it is worth asking again.
 func (c *Client) AskProduct(ctx context.Context) (p Product, hasResponded bool) {
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()

@@ -25,9 +25,10 @@ func (p *pool) RoundTrip(req *http.Request) (*http.Response, error) {
 	return p.sendOnSuccessor(next, old, req)
 }
 
-// sendOnSuccessor sends a request on next, which may have to connect first, and after a response closes old, which may
-// be nil. If next does not connect in time, the request is sent on a working line instead. A failing nameserver or a
-// full listen queue thus does not stop delivery over existing connections. A line is a transport with one connection.
+// sendOnSuccessor sends a request on next, a transport that may have to connect first. old is the working transport
+// that next replaces, or nil; its connection is closed once next has received a response. If next fails or takes too
+// long to connect, the request is sent on a working connection instead, so that a failing nameserver or a full listen
+// queue does not stop delivery. A request that next has begun to send is not sent again here.
 func (p *pool) sendOnSuccessor(next, old *line, req *http.Request) (*http.Response, error) {
 	connecting, stopConnecting := context.WithCancel(context.Background())
 	defer stopConnecting()
@@ -63,9 +64,9 @@ func (p *pool) sendOnSuccessor(next, old *line, req *http.Request) (*http.Respon
 	return p.send(working, again, func() {})
 }
 
-// awaitWorking waits until connecting is done, or has taken too long while a working line is available: old, or one
-// that has become free. In the second case it calls giveUp. It returns the working line, which may be nil. A line is a
-// transport with one connection.
+// awaitWorking runs while a request waits for a new connection; the context connecting is done when that wait ends. If
+// the wait takes too long and a working connection is available (old, or one that has become idle), it calls giveUp to
+// cancel the wait. It returns the transport with that working connection, or nil.
 func (p *pool) awaitWorking(connecting context.Context, old *line, giveUp func()) *line {
 	for working := old; ; {
 		select {

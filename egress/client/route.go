@@ -19,9 +19,9 @@ type route struct {
 	tokens *tokens // nil without OAuth 2.0
 }
 
-// newRoute returns a route with the options' credentials. bandwidth may be nil. A route is an HTTP client whose
-// requests pass through SigV4 signing, the bandwidth limit and OAuth 2.0, as far as these are configured, and then
-// through the connection pool. With AwaitsTLSFiles, TLS files that cannot be loaded yet are not an error.
+// newRoute builds the HTTP client and the fixed headers for the options. Its requests pass through SigV4 signing, the
+// bandwidth limit and OAuth 2.0, as far as these are configured, and then through the connection pool. bandwidth may be
+// nil. With AwaitsTLSFiles, TLS files that cannot be loaded yet are not an error.
 func newRoute(o Options, bandwidth *rate.Limiter) (route, error) {
 	ofLine := o.HTTP
 	ofLine.FollowRedirects = false // the library would turn a POST into a GET, and give headers to other hosts

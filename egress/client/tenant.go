@@ -12,9 +12,10 @@ func (o *Options) tenantHeader() string {
 	return http.CanonicalHeaderKey(cmp.Or(o.TenantHeader, headerTenant))
 }
 
-// setTenant sets the tenant headers of a request. It does not overwrite a header that is set in the options. If the
-// options set the tenant header itself (c.tenanted), it sets none. A tenant such as "1:2" may be spread over several
-// headers; see headersOfTenant.
+// setTenant sets the tenant headers of a request, unless the options already give the tenant header a fixed value
+// (c.tenanted). It never overwrites a header that the options set (c.secrets.headers). A tenant such as "1:2" may be
+// spread over two headers, such as VictoriaMetrics' AccountID and ProjectID, whose names headersOfTenant joins with a
+// colon.
 func (c *Client) setTenant(header http.Header, tenant string) {
 	if tenant == "" || c.tenanted {
 		return
@@ -29,9 +30,10 @@ func (c *Client) setTenant(header http.Header, tenant string) {
 	}
 }
 
-// headersOfTenant returns the names of the headers that carry a tenant. If several headers identify the tenant
-// together, their names are joined by a colon, as their values are in the tenant's name. If TenantHeader is one of such
-// a set, the whole set is returned.
+// headersOfTenant returns the names of the headers in which a tenant is sent: TenantHeader if it is set, or else the
+// headers that the tenant's senders use (SendersHeaders), or else X-Scope-OrgID. Headers that identify a tenant
+// together are one element, with their names joined by a colon. If TenantHeader belongs to such a set, the whole set is
+// returned.
 func (o *Options) headersOfTenant(tenant string) []string {
 	if o.SendersHeaders == nil {
 		return []string{o.tenantHeader()}

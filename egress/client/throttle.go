@@ -31,7 +31,8 @@ func (t *throttle) RoundTrip(req *http.Request) (*http.Response, error) {
 	return t.next.RoundTrip(&limited)
 }
 
-// wait waits until n more bytes are within the limit. The wait does not count towards the attempt's timeout.
+// wait blocks until the bandwidth limit allows n more bytes, and extends the attempt's timeout by that time. After
+// waiting it asks Options.MaySend again, and returns its error as a withheldError.
 func (t *throttle) wait(ctx context.Context, n int) error {
 	reservation := t.limiter.ReserveN(time.Now(), n)
 	delay := reservation.Delay()

@@ -51,7 +51,9 @@ func watchOf(ctx context.Context) *watch {
 	return w
 }
 
-// startWatch returns the context for the requests of an attempt, and its watch. The caller must call stop.
+// startWatch starts to monitor an attempt, and returns the context for its requests. That context is cancelled after
+// timeout, or earlier if the connection stalls. patience is Request.Patience, the longest time for which the
+// destination may stay silent. The caller must call stop.
 func startWatch(ctx context.Context, timeout, patience time.Duration) (context.Context, *watch) {
 	w := &watch{patience: patience, deadline: time.Now().Add(timeout)}
 	ctx, w.cancel = context.WithCancelCause(context.WithValue(ctx, watchKey{}, w))
@@ -92,8 +94,9 @@ func (w *watch) recordHandshake(_ tls.ConnectionState, err error) {
 	w.hasTLSError = err != nil
 }
 
-// recordConn records that the request is about to be written to a connection, and starts to watch its progress. Until
-// the response has arrived, the connection counts as unfinished, so closing it resets it.
+// recordConn is the httptrace hook that runs when the request has a connection. It starts to watch that connection's
+// progress, and counts the request as unfinished on it. Closing a connection with an unfinished request resets it, so
+// that the kernel does not deliver the rest later.
 func (w *watch) recordConn(info httptrace.GotConnInfo) {
 	address, ok := info.Conn.LocalAddr().(connAddress)
 	if !ok { // the library for AWS fetches credentials with the context of the attempt
@@ -120,9 +123,9 @@ func (w *watch) recordThrottle(wait time.Duration) {
 	w.deadline, w.throttled, w.throttleEnd = w.deadline.Add(wait), w.throttled+wait, time.Now().Add(wait)
 }
 
-// endExchange returns the state of the current exchange, and clears it for the next one. If the exchange has failed,
-// its connection is reset. An exchange is one request with its response; each redirect starts another. The reset keeps
-// the kernel from delivering the rest of a failed request after its retry.
+// endExchange ends the monitoring of one request and its response, and returns what was recorded about them. A redirect
+// starts another exchange. If this one has failed, its connection is reset, so that the kernel cannot deliver the rest
+// of the request after its retry.
 func (w *watch) endExchange(hasFailed bool) exchange {
 	w.mu.Lock()
 	defer w.mu.Unlock()
