@@ -25,10 +25,10 @@ type Clock struct {
 	wallAt          time.Time
 }
 
-// Present returns the earlier and the later of the two estimates, in Unix milliseconds. While no samples arrive, the
-// estimate from the samples advances with the monotonic clock. Before the first sample, the range is unbounded. The two
-// estimates are the node's clock and the newest sample time of any source. For the earlier one, a forward step of the
-// node's clock is ignored for clockStepDistrust, so that a wrong clock does not make waiting samples look too old.
+// Present estimates the current time from the node's clock and from the newest sample of any source, and returns the
+// earlier and the later estimate in Unix milliseconds. While no samples arrive, the second estimate advances with the
+// monotonic clock. earliest ignores a forward step of the node's clock for clockStepDistrust, so that a wrong clock
+// does not make waiting samples look too old. Before the first sample, the range is unbounded.
 func (c *Clock) Present() (earliest, latest int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

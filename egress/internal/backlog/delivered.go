@@ -7,11 +7,10 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Delivered iterates over the batches in the index range (after, limit] that were delivered to a destination. It finds
-// only those for which the log still contains both the batch and the cursor command that passed it. It omits batches
-// that were dropped without being sent, or were written before the destination was added. It also ignores cursor
-// commands that cover only some groups: those of a lane other than the common one or an overtaken part, and those that
-// left batches to another lane (Deferred).
+// Delivered iterates over the batches in the index range (after, limit] that were delivered to a destination, as shown
+// by the cursor commands that are still in the log. It uses only commands that report delivered samples and cover all
+// groups: commands of the common lane or of an overtaken part that left no batches to another lane (Deferred). So it
+// may miss delivered batches, but omits ranges that were skipped or that precede the destination.
 func (l Log) Delivered(ctx context.Context, destination string, after, limit uint64) iter.Seq2[*Batch, error] {
 	return func(yield func(*Batch, error) bool) {
 		after := max(after, l.Entries.First())

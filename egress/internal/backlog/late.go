@@ -34,9 +34,9 @@ func (r *Reader) readLate(entry []byte) error {
 // every accepted batch.
 func (b *Batch) IsInBacklogs() bool { return b.Kind == Accepted || b.Kind == LateOfOthers }
 
-// IsReplayedBy reports whether a destination's replay sends the batch, assuming that the batch is within the replay's
-// range. A replay omits the late batches that were not yet delivered when it started. The late lane delivers those
-// itself; r.Except has its cursor at that time.
+// IsReplayedBy reports whether a destination's replay r sends the batch, which must be within the replay's range. A
+// replay omits the batches that another lane still had to deliver when it started. For late batches, those are the ones
+// after the late lane's cursor at that time, which r.Except records.
 func (b *Batch) IsReplayedBy(r *fsm.Replay, destination string) bool {
 	if !b.IsInBacklogs() || !r.Carries(b.Group, b.Index) {
 		return false

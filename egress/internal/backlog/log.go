@@ -18,7 +18,7 @@
 //     batches that it has not taken.
 //   - key: the name of a lane in the replicated state. fsm.Destination.Tenants has the cursors of all lanes but the
 //     common one under these keys, and fsm calls such lanes "apart".
-//   - carry: a lane carries the batches that it is responsible for, such as those of its tenant.
+//   - carry: a lane carries the batches that it is responsible for, such as its tenant's batches.
 //   - pass: a cursor passes an entry when it moves beyond the entry's index.
 //   - survey: an in-memory summary of a backlog's sample times, in periods of a few seconds.
 package backlog

@@ -78,8 +78,8 @@ func (s *Survey) Extent(ctx context.Context, after, to uint64) (Extent, error) {
 	return e, nil
 }
 
-// Locate returns the index range (after, limit] that contains the samples between two times. It considers only the
-// entries that Extent has read.
+// Locate returns the range of log indexes (after, limit] that contains all samples between two times, and
+// perhaps some others. Both results are zero if there are none. It considers only the entries that Extent has read.
 func (s *Survey) Locate(from, to int64) (after, limit uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
