@@ -232,13 +232,12 @@ func (c *Committer) beginsLane(a *payload.Account) bool {
 	return !exists
 }
 
-// addAccounts adds the outcomes of a step to the next cursor command. It returns an error if the step does not start
-// where the command ends, or if its counts do not add up. It does not panic, because every later leader would panic at
-// the same entry.
+// addAccounts adds the outcomes of a step to the next cursor command. An account that is left to an isolated lane moves
+// to that lane's backlog (deferred). Any other account leaves the backlog (passed), adds its tally and dead letters,
+// and may open or close a gap.
 //
-// An account that is left to an isolated lane is added to that lane's backlog (deferred). Any other account is added to
-// the batches that leave the backlog (passed), to the tally and to the pending dead letters, and may open or close a
-// gap.
+// It returns an error if the step does not start where the command ends, or if its counts do not add up. It does not
+// panic, because every later leader would panic at the same entry.
 func (c *Committer) addAccounts(st *Step) error {
 	if st.After != c.to {
 		return fmt.Errorf("BUG: a step begins after %d, delivered up to %d", st.After, c.to)
@@ -269,8 +268,8 @@ func (c *Committer) addAccounts(st *Step) error {
 	return nil
 }
 
-// reportLargeLoss adds an account to its group's loss rate. If more than toleratedLossPercent of the last minute's
-// samples were dropped as out of order, it records that for the status.
+// reportLargeLoss records a warning for the status if, with this account, more than toleratedLossPercent of its group's
+// samples of the last minute were dropped as out of order.
 func (c *Committer) reportLargeLoss(a *payload.Account) {
 	if c.lane.IsBehindLive() { // its refused samples are repeats, or are held in the log
 		return
@@ -280,10 +279,10 @@ func (c *Committer) reportLargeLoss(a *payload.Account) {
 	}
 }
 
-// commitOrAwaitEvidence commits, unless it is still unclear whether samples that were refused as out of order are
-// harmless repeats or must be held for a replay. In that case it schedules another try. The evidence for repeats is
-// that the refused series are accepted again. It waits less for that while the lane is idle, and not at all if waiting
-// would stop delivery.
+// commitOrAwaitEvidence commits the next cursor command, or postpones it while samples that were refused as out of
+// order may be either harmless repeats or an outdated backlog, which the log must hold. They were repeats if their
+// series are accepted again. If that does not happen within patience, they count as outdated. The patience is shorter
+// while the lane is idle, and zero if waiting would stop delivery.
 func (c *Committer) commitOrAwaitEvidence(ctx context.Context) error {
 	patience := busyWait
 	if c.weight >= UncommittedMax/2 { // delivery stands still until the next command

@@ -96,8 +96,9 @@ func (f *gapFinder) end(id fsm.GroupID) {
 	delete(f.losses, id)
 }
 
-// queueGap queues the part of a gap that is not listed yet for the next commit. It ignores a loss that is not a gap.
-// The out-of-order samples of a gap are added to f.outdated, so that the log holds them for a replay.
+// queueGap queues a loss to be listed with the next commit, if it is a gap and has grown since it was last listed. Its
+// out-of-order samples that no cursor command has counted yet (l.uncommitted) are then added to f.outdated, so that the
+// log holds them for a replay. In any case they are no longer undecided.
 func (f *gapFinder) queueGap(id fsm.GroupID, l *loss) {
 	if l.isGap && !l.isListed {
 		f.ended = append(f.ended, f.record(id, l.Period, l.cause))
@@ -108,9 +109,9 @@ func (f *gapFinder) queueGap(id fsm.GroupID, l *loss) {
 	l.uncommitted = 0
 }
 
-// listRefusedLate records a gap for the destination if it has refused late batches that filled a gap of their group.
-// The group's gap is closed then, but the period is still missing from this destination. GapRecord.Taken counts the
-// late samples that were accepted into the log for a gap.
+// listRefusedLate queues a gap for the destination if it has refused a late batch that was meant to close a gap of its
+// group. The group's gap counts as closed once the batch is in the log, but this destination is still missing the
+// period. g.Taken > 0 identifies the group's gaps for which late batches have entered the log.
 func (f *gapFinder) listRefusedLate(a *payload.Account) {
 	lost, cause := a.LostOfLate()
 	if cause == "" {
@@ -137,9 +138,9 @@ func extendToEdges(samples fsm.Period, g *fsm.GapRecord) fsm.Period {
 	return samples
 }
 
-// isAdjacentToOpenGap reports whether the samples lie within one scrape interval of the edge of a gap that is still
-// entirely open. The group's gap still covers them then. After both servers have restarted, the standby often has just
-// one such scrape.
+// isAdjacentToOpenGap reports whether some late samples lie within one scrape interval of an edge of the group's gap g,
+// while all of g is still listed as missing. Their refusal then needs no separate gap for the destination, because g
+// already shows the period. After both servers have restarted, the standby often has just one such scrape.
 func isAdjacentToOpenGap(samples fsm.Period, g *fsm.GapRecord) bool {
 	isAtEdge := samples.To < g.From+g.Interval || samples.From > g.To-g.Interval
 	return isAtEdge && slices.Contains(g.Missing, g.Period)
@@ -167,8 +168,9 @@ func (f *gapFinder) recordReplayed(a *payload.Account, isDelivered bool) {
 // may be either harmless repeats or an outdated backlog. The cursor waits until that is decided.
 func (l *loss) isUndecided() bool { return !l.isGap && l.uncommitted > 0 }
 
-// declareOutdated treats undecided samples as an outdated backlog, and thus as a gap, if the last of them was refused
-// at least the given time ago and their series have not resumed.
+// declareOutdated turns losses into gaps if their samples were refused as out of order, may still be harmless repeats,
+// and have waited for the given time since the last refusal. Had they been repeats, their series would have been
+// accepted again by then, so they count as an outdated backlog.
 func (f *gapFinder) declareOutdated(after time.Duration) {
 	for _, l := range f.losses {
 		if l.isUndecided() && time.Since(l.extendedAt) >= after {
@@ -177,8 +179,9 @@ func (f *gapFinder) declareOutdated(after time.Duration) {
 	}
 }
 
-// awaitsEvidence reports whether the cursor should wait for undecided samples. Once it has passed them, the log can no
-// longer hold them for a replay.
+// awaitsEvidence reports whether any samples that were refused as out of order may still turn out to be either repeats
+// or an outdated backlog. The cursor should then wait, because the log cannot hold samples for a replay once the cursor
+// has passed them.
 func (f *gapFinder) awaitsEvidence() bool {
 	for _, l := range f.losses {
 		if l.isUndecided() {

@@ -88,8 +88,9 @@ func (l *Lanes) Takes(a *payload.Account) bool {
 	return true
 }
 
-// leaveLaterAccounts leaves the accounts of a finished step to their isolated lane if an earlier account was left to
-// it. That includes accounts that were delivered, because the lane's single cursor cannot skip them.
+// leaveLaterAccounts marks the accounts of a finished step as left to their isolated lane, if this or an earlier step
+// has left any account to that lane (hasBegun). That includes accounts that are already delivered: the lane has a
+// single cursor, so it must send every batch from its start on.
 func (l *Lanes) leaveLaterAccounts(st *Step) {
 	if l == nil {
 		return
@@ -138,8 +139,9 @@ func (l *Lanes) Separate(id fsm.GroupID, wholeTenant bool) bool {
 	return true
 }
 
-// Refresh updates the isolated lanes from the cursors in the state. Call it between two stretches. If a lane has nearly
-// caught up, Refresh waits for it for up to rejoinWithin. Otherwise new samples would always keep it a little behind.
+// Refresh updates the set of isolated lanes from the cursors in the state. Call it between two stretches. If a lane has
+// nearly caught up, Refresh pauses the common lane for up to rejoinWithin, so that the lane can reach the common cursor
+// and end. Otherwise new samples would always keep it a little behind.
 func (l *Lanes) Refresh(ctx context.Context) {
 	if l == nil {
 		return
@@ -272,9 +274,9 @@ func (l *Lanes) isWorthAwaiting(lane backlog.Lane, known *isolation) bool {
 	return l.Delivers(lane)
 }
 
-// startWaitTimers records that the common lane starts to wait for lagging isolated lanes, which it does for at most
-// Patience if they fail. The time starts for all lanes together, so that the waits for several failing lanes do not add
-// up. For a lane whose samples are accepted, it starts again.
+// startWaitTimers starts the time of Patience for which the common lane waits for a failing isolated lane. It starts
+// for all lanes together, so that the waits for several failing lanes do not add up. A running time is restarted only
+// for a lane whose samples are being accepted.
 func (l *Lanes) startWaitTimers(isolated map[backlog.Lane]*isolation) {
 	for lane, known := range isolated {
 		if known.awaitedSince.IsZero() || l.Delivers(lane) {

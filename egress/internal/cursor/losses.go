@@ -10,9 +10,10 @@ import (
 
 // This file finds runs of lost batches. gaps.go turns them into the gaps of a destination.
 
-// followInOrder begins, extends or ends the loss of a group, for a lane that delivers the group's samples in their
-// order. lost and cause are the results of Account.Lost. A loss that is long enough becomes a gap, unless its samples
-// were refused as out of order and may be harmless repeats.
+// followInOrder updates the loss of the account's group, in a lane that delivers samples in their order. lost is the
+// period of the account that did not reach the destination, and cause is why, or empty. Lost samples begin or extend
+// the loss, and delivered ones may end it. A loss that is long enough becomes a gap, unless its samples were refused as
+// out of order and may be harmless repeats.
 func (f *gapFinder) followInOrder(a *payload.Account, lost fsm.Period, cause string) {
 	isLost := f.isLoss(a, lost, cause)
 	if isLost {
@@ -38,8 +39,9 @@ func (f *gapFinder) followInOrder(a *payload.Account, lost fsm.Period, cause str
 	f.recordDelivery(a)
 }
 
-// isLoss reports whether the samples that an account has lost may leave a period missing from the destination. If so,
-// they begin or extend the group's loss. lost and cause are the results of Account.Lost.
+// isLoss reports whether an account's undelivered samples may leave a period missing from the destination, and so begin
+// or extend the group's loss. lost is their period, and cause is why they were dropped; it is empty if at most some
+// series are affected. last describes the group's newest delivered scrape.
 func (f *gapFinder) isLoss(a *payload.Account, lost fsm.Period, cause string) bool {
 	if cause == "" {
 		return false
@@ -111,9 +113,9 @@ func (f *gapFinder) isLongEnough(id fsm.GroupID, l *loss) bool {
 	return l.To-l.From > fsm.GapThreshold(watch.Interval)
 }
 
-// isEndedBy reports whether an account shows that the destination gets the group's samples again. lost and cause are
-// the results of Account.Lost. After refusals as out of order, one delivered sample is not enough, so the refused and
-// the accepted series are compared.
+// isEndedBy reports whether an account shows that the destination gets the group's samples again, which ends the loss.
+// lost is the account's own undelivered period, and cause is the reason for it, or empty. After refusals as out of
+// order, one delivered sample is not enough: enough of the group's series must be accepted again.
 func (l *loss) isEndedBy(a *payload.Account, lost fsm.Period, cause string) bool {
 	if a.Tally.Delivered == 0 || a.Period.To < l.From {
 		return false
