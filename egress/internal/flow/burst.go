@@ -28,8 +28,9 @@ type burst struct {
 	limitedSince time.Time // the first 429 since a request was accepted or halved
 }
 
-// burstOf returns the burst of a tenant. The caller holds the lock. It creates the burst if necessary, and forgets an
-// accepted size after acceptedMemory, because the tenant's limit may have changed.
+// burstOf returns what is known about how many samples a tenant may send in one request, and creates that state if
+// necessary. It forgets the largest accepted size after acceptedMemory, because the tenant's limit may have changed.
+// The caller holds the lock.
 func (p *Pace) burstOf(tenant string) *burst {
 	if len(p.bursts) > fsm.GroupsMax {
 		clear(p.bursts)
@@ -67,9 +68,9 @@ func (p *Pace) recordLimited(tenant string) {
 	}
 }
 
-// MayPassLater reports whether a request that has got 429 for limitedFor may still be accepted without being divided.
-// That is assumed if a request of its size was recently accepted, or if it has waited less than a minimum time, or less
-// than was enough the last time.
+// MayPassLater reports whether a request that has been getting 429 for limitedFor should keep waiting instead of being
+// halved. It should if a request of its size was recently accepted, or if it has not yet waited as long as was needed
+// the last time (b.waited), and at least a fraction of max_backoff.
 func (p *Pace) MayPassLater(tenant string, samples uint64, limitedFor time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

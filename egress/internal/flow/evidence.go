@@ -43,9 +43,10 @@ func (e *Evidence) Now() Moment {
 	return e.clock
 }
 
-// recordAccepted records an acceptance for each group of r. began is when the attempt started, or zero if it is not to
-// serve as proof. isStored is false if the destination responded properly but did not store the samples; they then do
-// not advance the sample time that the group has reached in the storage.
+// recordAccepted records that the destination has accepted r, for each of its groups. began is when the attempt
+// started, or zero if it is not to serve as proof. isStored is false if the destination responded properly but did not
+// store the samples. Only stored samples advance g.reached, the sample time that the storage is known to have for the
+// group.
 func (e *Evidence) recordAccepted(r *payload.Request, began Moment, isStored bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -111,8 +112,8 @@ func (e *Evidence) SinceDelivery() time.Duration {
 	return time.Since(e.deliveredAt)
 }
 
-// HasFailed reports whether a group's samples were neither accepted nor refused since its last failure. A refusal
-// counts as a failure too if no probe shows that the destination accepts other samples.
+// HasFailed reports whether a group's latest request has failed, that is, no request of the group was accepted or
+// refused since. A refusal without proof that the destination accepts other samples is recorded as a failure too.
 func (e *Evidence) HasFailed(id fsm.GroupID) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -152,10 +153,10 @@ type Others struct {
 	Reached int64
 }
 
-// Others returns how the groups other than id have fared after since. The sender uses that to tell an outage from a
-// failure of one tenant or group, which can then get its own lane. The result says whether another tenant was accepted,
-// whether a sibling (another group of id's tenant) was accepted or has failed, and whether id itself was accepted.
-// Reached is the newest sample time that the storage is known to have for the tenant.
+// Others reports how the other groups have fared after the moment since, to tell an outage from a failure of only the
+// group id or its tenant, which can then get its own lane. A sibling is another group of id's tenant, and
+// TenantAccepted refers to any other tenant. SiblingFailed counts only requests that contained no other group, and
+// SiblingInDoubt counts all. Reached is the newest sample time that the storage is known to have for id's tenant.
 func (e *Evidence) Others(id fsm.GroupID, since Moment) (o Others) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

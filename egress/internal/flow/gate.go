@@ -15,7 +15,7 @@
 //   - probe: a request with a single sample that is sent only to learn how the destination responds.
 //   - failure: an attempt that says nothing about its samples, such as a timeout, a 429 or a 503.
 //   - refusal: a response that rejects samples, such as a 400.
-//   - live samples: those of the common lane.
+//   - live samples: the samples that the common lane sends.
 //   - ticket: a request that waits at the Gate, or is in flight.
 //   - hanging: in flight for much longer than recent requests took; see overdueAfter.
 //   - turn: a counter of admitted requests, by which lanes, tenants and groups that have waited longest go first.
@@ -112,9 +112,9 @@ func (l *admissionPass) isPending(at time.Time) bool {
 	return true
 }
 
-// fits reports whether a request may be in flight in addition to the load beside, without exceeding the room. The
-// request counts with at most the normal size of a request, which is the room divided by flightParts. Otherwise a large
-// request that was planned when there was more room would have to be sent alone.
+// fits reports whether request t fits into the room, in addition to the load beside that is already in flight. t counts
+// with at most the normal size of a request, which is the room divided by flightParts. Otherwise a large request that
+// was planned when there was more room would have to be sent alone.
 func (l *admissionPass) fits(t *Ticket, beside load) bool {
 	hasBytes := beside.bytes+min(t.size.Stored, l.room.bytes/flightParts) <= l.room.bytes
 	hasSamples := beside.samples+min(int(t.size.Samples), l.room.samples/flightParts) <= l.room.samples

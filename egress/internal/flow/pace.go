@@ -126,10 +126,10 @@ func (p *Pace) Limit() payload.Size {
 	}
 }
 
-// PartsFor returns the number of parts into which a planned request must be divided; at most 1 means none. A single
-// batch is not divided just because the link is slow, since its parts would add up to more bytes. The limits are the
-// tenant's burst and the decoded size. Joined or regrouped batches are also divided if they are far above the current
-// stored size, or, with newest_first, if they have too many samples for a live request to wait behind them.
+// PartsFor returns the number of parts into which a planned request must be divided; 0 and 1 mean that it is sent
+// whole. Every request must fit the tenant's burst and the limit on decoded size. Joined or regrouped batches are also
+// divided if they are far above the limit on stored size, or, with newest_first, if a live request would wait too long
+// behind their samples. A single batch is not, because its parts would add up to more bytes.
 func (p *Pace) PartsFor(r *payload.Request) int {
 	s, limit := r.Size(), p.Limit()
 	n := max(ceilDivide(int(s.Samples), p.samplesFor(r.Tenant)), ceilDivide(s.Decoded, limit.Decoded))
@@ -152,9 +152,9 @@ type departure struct {
 	wasAlone  bool // no more was in flight than is always allowed
 }
 
-// depart takes the snapshot for a request that is being admitted. inFlight includes that request. wasAlone is set if
-// the load is already at its minimum, so that a slow response cannot be due to queueing, and may be taken as the new
-// round-trip time.
+// depart returns a snapshot of the delivered totals when a request is admitted, from which its speed is computed later.
+// inFlight includes that request. wasAlone is set if the load is already at its minimum. A slow response then cannot be
+// due to queueing, so its duration may be taken as the new round-trip time.
 func (p *Pace) depart(tenant string, s payload.Size, inFlight load) departure {
 	p.mu.Lock()
 	defer p.mu.Unlock()

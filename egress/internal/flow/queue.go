@@ -94,9 +94,9 @@ func (q *Queue) Enter(ctx context.Context, r *payload.Request) (*Ticket, error) 
 // next request.
 func (q *Queue) Leave(t *Ticket) { q.gate.change(func() { q.gate.release(t) }) }
 
-// choose returns the request that the lane wants to send next, or nil. Normally that is the oldest request whose tenant
-// is not paused. While the lane is failing, or all its requests in flight hang, it chooses among the groups that have
-// no request in flight; see goesBefore.
+// choose returns the request that the lane wants to send next, or nil if the lane is paused or full. Normally that is
+// the oldest request whose tenant is not paused. A failing lane is full with one request in flight. While the lane is
+// failing, or is full of hanging requests, the groups without a request in flight take turns instead.
 func (q *Queue) choose(l *admissionPass) (best *Ticket) {
 	if l.isPending(q.all.until) {
 		return nil
