@@ -14,9 +14,9 @@ type answeredPiece struct {
 	isOutOfOrder bool
 }
 
-// keepAnswered keeps a piece for AnsweredSeries. reason is why the samples that were not delivered were dropped. It
-// keeps only pieces that were delivered at least in part, or refused as out of order. Their series later show whether
-// such refusals were harmless repeats or a real loss.
+// keepAnswered remembers a piece that was delivered at least in part, or refused as out of order, and ignores any
+// other. delivered counts its stored samples, and reason is why the rest were dropped. AnsweredSeries later lists the
+// series of these pieces, which show whether such refusals were harmless repeats or a real loss.
 func (a *Account) keepAnswered(p Piece, protocol wire.Protocol, delivered uint64, reason string) {
 	if a.Backlog.Samples == 0 { // a probe
 		return

@@ -49,9 +49,9 @@ func (f *Filter) OldestAllowed() int64 {
 	return present - f.AgeLimit.Milliseconds()
 }
 
-// AgeReason returns the reason for samples that AgeLimit drops. The log holds samples that are dropped as too_old for a
-// replay, but not those dropped as age_limit. So too_old is used while held samples are being replayed, and below
-// feature level 2, which introduced age_limit.
+// AgeReason returns the drop reason for samples older than sample_age_limit. Normally that is age_limit, and the log
+// does not hold them. It is too_old, which makes the log hold them, while held samples are being replayed (HoldsAged),
+// and while the cluster's log format (its feature level) is too old for age_limit.
 func (f *Filter) AgeReason() string {
 	if f.HoldsAged || f.Clock.State.FeatureLevel() < fsm.Level2 {
 		return fsm.DroppedTooOld

@@ -18,11 +18,10 @@ type Inspection struct {
 	histograms   map[uint64]bool // the series that have a histogram
 }
 
-// Inspect decodes the pieces, and removes damaged ones: pieces are joined unread, so damage may show only now. The
-// result has the facts that headers do not tell, such as whether a series has several samples. They determine how the
-// request can be divided. In the result, Newest is the piece with the newest sample, and Longest is the float series
-// with the most samples. sharesSeries says that two pieces have the same series, and histograms has the series with a
-// native histogram.
+// Inspect decodes the request's pieces to find what their headers do not tell, such as whether a series has several
+// samples. That determines how the request can be divided. Damaged pieces, which may show only now, are removed from r
+// and counted as dropped. In the result, Newest is the piece with the newest sample, Longest is the float series with
+// the most samples, and sharesSeries says that two pieces have the same series.
 func (r *Request) Inspect() *Inspection {
 	in, hasRepeats := &Inspection{Request: r, histograms: map[uint64]bool{}}, false
 	var good []Piece

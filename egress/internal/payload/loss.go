@@ -46,10 +46,10 @@ func (a *Account) recordCut(before int64) {
 	a.cutBefore = max(a.cutBefore, before)
 }
 
-// Lost returns the period for which the account's samples did not reach the destination, and the main reason. cause is
-// empty if at most some series are missing. All samples must already have an outcome. If the samples before some time
-// were dropped (cutBefore) and later ones were delivered, the period ends at that time, provided that the drop hit most
-// samples or the whole first batch.
+// Lost returns the period for which the account's samples did not reach the destination, and the most frequent drop
+// reason. Normally that is the account's whole period, and cause is empty unless more samples were lost than delivered.
+// If only the samples before some time were dropped (cutBefore), the period ends at that time, provided that they were
+// the majority or included the whole first batch (up to firstNewest). All samples must already have an outcome.
 func (a *Account) Lost() (p fsm.Period, cause string) {
 	var most, all uint64
 	for _, reason := range lossReasons {
