@@ -94,7 +94,8 @@ type groupOrder struct {
 	oldest, newest int64 // the times of the group's samples in it
 }
 
-// seriesSalt returns a number that makes the hashes of a group's series differ from those of other groups.
+// seriesSalt returns a number that is mixed into the hashes of a group's series, so that the same labels in two groups
+// count as different series.
 func seriesSalt(id fsm.GroupID) uint64 {
 	return xxh3.HashString(id.Tenant) + 31*xxh3.HashString(id.Name)
 }
@@ -149,10 +150,10 @@ func (p *plan) earlierTask(id fsm.GroupID) *task {
 // owns reports whether t belongs to this stretch, whose tasks are numbered consecutively from p.first.
 func (p *plan) owns(t *task) bool { return t.number-p.first < uint32(len(p.tasks)) }
 
-// place puts a piece into the first task that comes after all tasks with which it shares series. shares says which
-// earlier tasks of its group those may be. Pieces at the same level, which is the length of the chain of tasks that
-// they wait for in this stretch, may share a task. The task is then recorded as the last one of the piece's series, or
-// as unread if these are not known.
+// place adds a piece to a task, and returns that task. The task waits for the group's earlier tasks that may have the
+// same series; shares says how these are found. Pieces can share a task if they are at the same level, which is the
+// length of the chain of tasks that they wait for in this stretch. So that later pieces can wait for it, the task is
+// recorded under each of the piece's series, and in g.unread unless shares is sharesItsSeries.
 func (p *plan) place(protocol wire.Protocol, shares sharing, piece payload.Piece) *task {
 	id := piece.Account.Group
 	slot := planSlot{tenant: id.Tenant, protocol: protocol, isMetadata: shares == sharesNothing, isRegrouped: piece.IsRegrouped}
@@ -204,9 +205,10 @@ func (p *plan) tasksBefore(g *groupOrder, shares sharing, hashes []uint64, salt 
 	return before
 }
 
-// join adds a piece to its group's last task if that task was also made by join, has not started, has room, and would
-// cover at most span of sample time. Otherwise it places the piece after all of the group's tasks. As a result, the
-// batches that arrive while a request is in flight or failing are sent together in the next request.
+// join adds a piece to its group's last task, so that the batches that arrive while a request is in flight or failing
+// are sent together in the next request. That task (g.joining) must have been made by join, must not have started, must
+// have room, and must then cover at most span of sample time. Otherwise the piece goes into a task that waits for all
+// of the group's open tasks.
 func (p *plan) join(protocol wire.Protocol, span time.Duration, piece payload.Piece) {
 	id, c := piece.Account.Group, &piece.Counts
 	if g := p.groups[id]; g != nil && g.joining != nil {

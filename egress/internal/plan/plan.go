@@ -142,9 +142,9 @@ type repeatZone struct {
 	begin int64
 }
 
-// covers reports whether an earlier session may have delivered b. It must be called for every batch, in log order. A
-// session gets only a limited number of bytes and a limited sample time ahead of its committed cursor, so the zone ends
-// at those limits.
+// covers reports whether an earlier session may have delivered b without moving the cursor, so that b may be a repeat.
+// That is possible for the batches that were in the log when this session began (z.upTo), as far as a session can get
+// ahead of its committed cursor in bytes and in sample time. It must be called for every batch, in log order.
 func (z *repeatZone) covers(b *backlog.Batch) bool {
 	if z.begin == math.MinInt64 {
 		z.begin = b.BelievedTime()
@@ -186,9 +186,9 @@ func Run(ctx context.Context, d Deps, at uint64) error {
 	}
 }
 
-// mayPlanMore reports whether another stretch may be planned, given the bytes in unfinished tasks. The planner stays a
-// few times the allowed bytes in flight ahead. If there are too many isolated lanes, one that is not being accepted
-// plans nothing until its tasks have ended, to save memory.
+// mayPlanMore reports whether another stretch may be planned, given the bytes in unfinished tasks. These may be up to
+// lookahead times the bytes allowed in flight. To save memory when there are very many isolated lanes, a lane whose
+// samples are not being accepted plans nothing until its tasks have ended.
 func (p *planner) mayPlanMore(bytes int) bool {
 	if p.Share.isOversubscribed() && !p.Health.IsAccepting() {
 		return bytes == 0
@@ -204,8 +204,8 @@ func (p *planner) mayRead(bytes int) bool {
 	return p.mayPlanMore(bytes) || bytes <= p.windowBytes && p.Health.IsAccepting()
 }
 
-// isEarly reports whether it is too early to build the next window's requests, because the last window still keeps the
-// link busy for longer than that takes. bytes is the size of the unfinished tasks.
+// isEarly reports whether it is too early to build the next window's requests. It is while the unfinished tasks, whose
+// size is bytes, still make up more than a quarter of the last window and are enough to keep the link busy.
 func (p *planner) isEarly(bytes int) bool {
 	return p.windowBytes > 0 && bytes > p.windowBytes/4 && !p.mayPlanMore(bytes)
 }
@@ -237,9 +237,10 @@ func (p *planner) waitUntil(ctx context.Context, holds func(bytes int) bool) err
 	return context.Cause(ctx)
 }
 
-// readStretch fills a stretch until it is full or has waited long enough for more batches; see Linger. A busy
-// destination thus gets large requests, and an idle one gets short delays. If there is a deadline, it waits for the
-// deadline instead.
+// readStretch fills a stretch until it is full or has waited long enough for more batches: until the deadline if there
+// is one (next.due), and otherwise for Linger, or up to lingerBusy while requests are unfinished. A busy destination
+// thus gets large requests, and an idle one gets short delays. IsSparing asks for the longer wait in any case. A window
+// without a deadline does not wait.
 func (p *planner) readStretch(ctx context.Context, next *stretch) error {
 	var lingered, overdue <-chan time.Time
 	for hasLingered := false; ; {
@@ -332,12 +333,12 @@ func (p *planner) readBatches(ctx context.Context, next *stretch, limit, end uin
 	return nil, context.Cause(ctx)
 }
 
-// beginStretch sets the limits of a stretch from its first batch, and decides whether the destination is behind. A
-// destination that is behind gets little planned while it accepts nothing, or while a test may soon show that it
-// accepts repeats: batches that are planned too early cannot be regrouped later.
+// beginStretch sets the limits of a stretch from its first batch: due is the deadline, bytesMax the maximum weight, and
+// lead the sample time that it may cover. isBehind and isQuick later decide whether its batches are regrouped.
 //
-// It sets next.due to the deadline, bytesMax to the stretch's maximum weight, and lead to the sample time that it may
-// cover. isBehind and isQuick later decide whether its batches are regrouped.
+// If the destination is behind, it may first wait for earlier tasks, because batches that are planned too early cannot
+// be regrouped later. It waits while the destination accepts nothing, and while a test may soon show that it accepts
+// repeats (isLearning). In the second case the stretch is also kept small.
 func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlog.Batch, limit uint64) (err error) {
 	p.Lanes.Refresh(ctx)
 	age := p.Now().Sub(time.UnixMilli(first.Time)) // negative after a clock was set back
@@ -410,9 +411,10 @@ func (p *planner) startStretch(ctx context.Context, next *stretch) error {
 	return nil
 }
 
-// awaitTurn waits for the earlier stretches and the other lanes that this stretch would get too far ahead of. A storage
-// that has much newer samples refuses the older ones. An earlier stretch is awaited once the newest sample time has
-// passed its limit, until.
+// awaitTurn blocks until a stretch can be sent without making the storage refuse older samples that are still on their
+// way. It waits for each earlier stretch whose limit on newer sample times (until) is exceeded, and then for other
+// lanes: a late batch waits for its group's earlier batches, and the common lane for overtaken parts and lagging
+// isolated lanes.
 func (p *planner) awaitTurn(ctx context.Context, next *stretch) error {
 	p.open = slices.DeleteFunc(p.open, func(o openStretch) bool { return !slices.ContainsFunc(o.tasks, (*task).IsOpen) })
 	for _, o := range p.open {
@@ -489,12 +491,12 @@ func (p *planner) placePlain(next *stretch, plan *plan) {
 	}
 }
 
-// sharingOf chooses how to keep a group's series in order. Every choice is correct for any batches, so only cost
-// decides. Batches are joined without decoding if repeats are harmless. They are sent one after another without
-// decoding if that causes no delay. Otherwise they are decoded, to find which series they share.
+// sharingOf chooses how the requests with a group's plain batches are kept in order. Every choice is correct, so only
+// cost decides. sharesWithinRequest joins the batches in one request without decoding, over at most part.joinedSpan of
+// sample time; the destination must accept repeats. sharesWithAll sends them one after another without decoding, if
+// that causes no delay. sharesItsSeries decodes them, so that each waits only for tasks with the same series.
 //
-// These three choices are sharesWithinRequest, sharesWithAll and sharesItsSeries. For the first one it sets
-// part.joinedSpan to the most sample time that one request may cover.
+// allowed is the sample time that one request may span, and isOpen says that a test may still allow more than zero.
 func (p *planner) sharingOf(id fsm.GroupID, part *groupPart, next *stretch, plan *plan) sharing {
 	span, size, earlier := part.timeSpan(), part.size, plan.earlierTask(id)
 	allowed, isOpen := p.Repeats.Span(id.Tenant)

@@ -76,7 +76,8 @@ type groupPart struct {
 	account   *payload.Account // of all that is regrouped
 }
 
-// timeSpan returns the time from the oldest to the newest sample of the batches that are not regrouped, up to an hour.
+// timeSpan returns the time from the oldest to the newest sample of the group's plain batches. It returns an hour if
+// that time is longer, or if there are no such batches.
 func (g *groupPart) timeSpan() time.Duration {
 	if g.batches == 0 || backlog.IsLater(g.newest, g.oldest, time.Hour) {
 		return time.Hour
@@ -98,10 +99,10 @@ func (s *stretch) hasTooManyEntries() bool {
 	return entries >= stretchEntriesMax || s.bookkeeping >= bookkeepingMax
 }
 
-// tryAddBatch adds a batch to a stretch, and returns false if the batch does not fit. A window resumed from an earlier
-// leader ignores the usual size limits, unless that leader had much more memory. The first batch always fits. A later
-// one does not if it mixes late and other batches, changes its group's protocol, or exceeds a limit on memory or sample
-// time.
+// tryAddBatch adds a batch to a stretch, and returns false if the batch does not fit. The first batch always fits. A
+// later one does not if it mixes late and other batches, changes its group's protocol, or exceeds a limit on memory or
+// sample time. A resumed window must cover its recorded range, so it ignores the limits on memory and time until it
+// needs 1.5 times the usual memory.
 func (p *planner) tryAddBatch(next *stretch, b *backlog.Batch) bool {
 	part, at := next.groups[b.Group], b.BelievedTime()
 	switch {
@@ -124,9 +125,10 @@ func (p *planner) tryAddBatch(next *stretch, b *backlog.Batch) bool {
 	return true
 }
 
-// recordTimes updates next.until, which limits how far later requests may get ahead of this stretch. The limit is the
-// stretch's lead, or less if b's samples are so old that the storage would then refuse them. The storage may not really
-// have the configured out-of-order window, so headTime is applied as well.
+// recordTimes updates the newest sample time from batch b, and next.until, the newest sample time that may be sent
+// before this stretch has finished. until starts at the stretch's beginning plus its lead. It is lowered if the storage
+// would then refuse b's samples as too old, with either the configured out-of-order window or, in case that is wrong,
+// the hour that a Prometheus head allows (headTime).
 func (p *planner) recordTimes(next *stretch, b *backlog.Batch) {
 	if b.Counts.Samples() == 0 {
 		return
