@@ -19,11 +19,11 @@ const (
 	Stepping              // like Doubling, but first each one that an earlier leader may have delivered
 )
 
-// Ahead finds probes for a destination that refuses everything with an error that highlander does not recognize. Either
-// the destination is broken or only these samples are bad, and only an accepted sample can tell which.
+// Ahead searches the waiting batches for probes, while the destination refuses everything. Either it is broken or only
+// the refused piece is bad, and only an accepted sample can tell which.
 //
-// Ahead passes other samples of the refused piece's group to try, in log order, until try returns false. These are
-// later samples of the series of, as reach allows. With InTurn, it also tries the first sample of a series that the
+// It calls try with each probe, in log order, until try returns false. The probes are other samples of the series `of`;
+// reach says which ones. With InTurn, the last probe may be the first sample of a series of the same group that the
 // piece does not contain. isMore reports whether more samples are waiting after the piece.
 func (f *Finder) Ahead(ctx context.Context, refused *payload.Contents, of payload.Series, reach Reach,
 	try func(probe *payload.Request, isSameSeries bool) bool,
@@ -73,9 +73,10 @@ type aheadSearch struct {
 	other  *payload.Request // the first sample of a random one of these
 }
 
-// visit examines the next waiting batch, and reports whether the search should continue. In each batch of the refused
-// group, it offers the samples of the followed series as probes, and picks another series to follow if that one seems
-// to have ended. With InTurn it stays near the refused piece.
+// visit examines the next waiting batch for probes, and reports whether the search should continue. It follows one
+// series of the refused group (s.followed) and offers its samples, and changes to a random other series if that one
+// seems to have ended. With InTurn it also collects series that the refused piece does not have, and stops at the first
+// batch that is not near.
 func (s *aheadSearch) visit(b *backlog.Batch) bool {
 	if b.Index > s.refused.Account.Index {
 		s.isPastPiece = true

@@ -157,16 +157,17 @@ func (c *Claim) findReferences(of scope, r *payload.Request) {
 	}
 }
 
-// covers reports whether at lies between the oldest and the newest reference, or at most gap outside. No new reference
-// is needed for that time then. at can be before the oldest reference, because an overtaken part delivers older
-// samples.
+// covers reports whether the references make a new one for the sample time at unnecessary: at lies between the oldest
+// and the newest reference, or at most gap outside. It can be before the oldest one, because an overtaken backlog is
+// delivered after newer samples.
 func (d *database) covers(at int64, gap time.Duration) bool {
 	n := len(d.references)
 	return n > 0 && !backlog.IsLater(at, d.references[n-1].at, gap) && !backlog.IsLater(d.references[0].at, at, gap)
 }
 
-// keep adds a reference. If there are too many, it drops the one that leaves the smallest gap for
-// its age, so old references lie further apart than young ones.
+// keep adds a reference. If there are then more than referencesMax, it removes the one whose two neighbours are closest
+// together relative to its age, so old references lie further apart than young ones. The oldest and the newest always
+// stay.
 func (d *database) keep(ref reference) {
 	d.references = append(d.references, ref)
 	slices.SortStableFunc(d.references, func(a, b reference) int { return cmp.Compare(a.at, b.at) })
@@ -265,8 +266,9 @@ func (c *Claim) recordRepeat(ref reference, a client.Answer) bool {
 	return result == SampleAccepted
 }
 
-// recordAccepted stops the checks of a database after an accepted repeat. If the window was contradicted, the repeat
-// must be of the oldest reference in the window; that shows that an operator has fixed the storage.
+// recordAccepted ends the checks of a database's window after the storage has accepted a repeat of a float. If the
+// claim was contradicted, only a repeat of the oldest reference within the window counts. That shows that an operator
+// has fixed the storage, so the contradiction is removed.
 func (c *Claim) recordAccepted(d *database, ref reference) {
 	if ref.isHistogram {
 		return

@@ -106,11 +106,11 @@ func (c *Claim) Confirmed(e backlog.Extent) time.Duration {
 // LeadFor returns the most sample time that a stretch starting with first may span, or zero for no limit. There are two
 // reasons for a limit.
 //
-// Until the cursor has passed the samples that a window test sent ahead, no request may get further ahead than the test
-// confirmed.
+// A window test has sent samples ahead of their turn, up to the time c.aheadTo. Until delivery has passed that time, a
+// stretch must stay within the window that the test confirmed (c.aheadBy).
 //
-// A backlog that may be overtaken needs a reference that is old enough. The cursor moves only at the end of a regrouped
-// stretch, so that stretch is kept just long enough to deliver one.
+// A backlog that may be overtaken needs a reference that is older than its waiting samples. The cursor moves only at
+// the end of a regrouped stretch, so without such a reference the stretch is kept just long enough to deliver one.
 func (c *Claim) LeadFor(first *backlog.Batch, mayBeOvertaken bool) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -165,8 +165,9 @@ func (t *WindowTest) oldestReference() int64 {
 	return max(t.finder.Filter.OldestAllowed(), t.need.Newest-Reliable(t.claim.Window).Milliseconds())
 }
 
-// chooseSeries sets t.series to one reference for each scope, or returns why it cannot. lacking lists the references
-// that are too recent, and for which the log has not been searched for an older sample yet.
+// chooseSeries sets t.series to one reference for each scope in the backlog, or returns why the test cannot start. A
+// reference must be at least one step older than the backlog. lacking lists the references that are too recent, and for
+// which the log has not been searched for an older sample yet.
 func (t *WindowTest) chooseSeries() (whyNot string, lacking []*testSeries) {
 	c, from := t.claim, t.oldestReference()
 	c.mu.Lock()
@@ -205,8 +206,9 @@ func (c *Claim) forget(ref reference) {
 	}
 }
 
-// Repeats returns the repeats that can show more than was confirmed. An accepted repeat confirms the time from its
-// sample to the newest sample of its series in the storage.
+// Repeats returns a check that resends the reference of each test series, unless that could confirm no more than is
+// already confirmed. An accepted repeat confirms a window from the reference (r.at) to the newest sample of its series
+// in the storage (r.newest).
 func (t *WindowTest) Repeats() (list []Check) {
 	for _, r := range t.series {
 		age := between(r.at, r.newest)

@@ -71,8 +71,8 @@ func (s *search) left() (list []*testSeries) {
 }
 
 // findOlderReferences searches the delivered part of the log for older samples of the given series, and makes them
-// references. If the log still contains what the previous leader delivered, a new leader thus does not have to deliver
-// part of the backlog before it can test the window.
+// references. Without it, a new leader would have to deliver part of the backlog before it had a reference that is old
+// enough to test the window.
 func (t *WindowTest) findOlderReferences(ctx context.Context, series []*testSeries) {
 	log, from := t.finder.Log, t.oldestReference()
 	length := min(log.State.Applied()-t.need.After, t.need.After) // looking back by the backlog's length saves all steps but one

@@ -55,9 +55,9 @@ func (f *Finder) forEachBatch(ctx context.Context, after, limit uint64, visit fu
 	return nil
 }
 
-// waiting returns the index range (cursor, limit] that the lane still has to deliver. isLeft reports whether a group's
-// batches are left to an isolated lane. It is false for a group that is only about to get a cursor, or has caught up,
-// because such a group waits for this lane.
+// waiting returns the index range (cursor, limit] that the lane still has to deliver. isLeft reports whether the common
+// lane skips a group's batches, because the state has an isolated lane for them. It is false until that lane has a
+// cursor, and again once the lane has caught up.
 func (f *Finder) waiting() (cursor, limit uint64, isLeft func(fsm.GroupID) bool) {
 	cursor, limit, _ = f.Lane.Position(f.Log.State) // first, because the command that moves it may make a lane
 	dest, _ := f.Log.State.Destination(f.Lane.Destination)

@@ -138,8 +138,8 @@ func (r *Refused) findOrAdd(key jobKey) *job {
 // tenant returns the counters of a tenant's refused series over all its jobs, or nil. The caller holds the lock.
 func (r *Refused) tenant(name string) *job { return r.jobs[jobKey{tenant: name, isTenant: true}] }
 
-// Remember records all series of a piece as refused. steps is how many steps the search for them took. It reports
-// whether these are the only refused series so far.
+// Remember records all series of a piece as refused with response a, so that they are sent separately from now on.
+// steps is how many steps the search for them took. isFirst reports whether no series was known as refused before.
 func (r *Refused) Remember(c *payload.Contents, class verdict.Class, a client.Answer, steps int) (isFirst bool) {
 	jobs, name := c.Jobs(), c.Account.Group.Tenant
 	r.mu.Lock()
@@ -195,9 +195,9 @@ func (r *Refused) rememberSeries(key seriesKey, e entry) {
 	r.series[key] = e
 }
 
-// Of returns a version that changes with each newly refused series, or zero if the tenant has no refused series.
-// isCrowded reports whether at least crowdedFrom of them make the destination discard whole requests. A request that
-// was already divided by refused series at this version need not be divided again.
+// Of returns zero if a tenant has no refused series, and otherwise a version number that grows with each newly refused
+// series. A request that was divided by Partition at this version need not be divided again. isCrowded reports whether
+// at least crowdedFrom of the tenant's series make the destination discard whole requests.
 func (r *Refused) Of(tenant string) (version int, isCrowded bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -207,8 +207,9 @@ func (r *Refused) Of(tenant string) (version int, isCrowded bool) {
 	return 0, false
 }
 
-// Partition divides a request into one part for each verdict.Class. isDue reports for each class whether a new search
-// is due. Series that were refused before thus go in separate requests, and the others can get a clear 2xx.
+// Partition divides a request into one part for each verdict.Class, so that series that were refused before go in
+// separate requests, and the others can get a clear 2xx. All series of a churning job count as Suspect, and the new
+// series of a crowded job as Crowded. isDue reports for each class whether it is time to search its series again.
 func (r *Refused) Partition(request *payload.Request) (parts []*payload.Request, isDue [verdict.Classes]bool) {
 	fixed := map[uint64]verdict.Class{} // a series keeps its class for all pieces, whatever is found meanwhile
 	_, isCrowded := r.Of(request.Tenant)

@@ -109,9 +109,10 @@ func (r *Repeats) Span(tenant string) (span time.Duration, isOpen bool) {
 	return 0, r.mayLearn(t)
 }
 
-// Check reports whether a request is safe to retry, and so may be sent. span is the time that it covers per series;
-// oldest and newest are its sample times. Two such requests can be in flight, so an accepted repeat of about twice span
-// is wanted. isScoutDue reports whether a scout should be sent first to test that.
+// Check reports whether a request is safe to retry, and so may be sent whole. span is the longest time between two of
+// its samples of one series; oldest and newest are its sample times. It is safe if the storage is configured or known
+// to accept repeats of that age. isScoutDue reports whether a scout should be sent first to test that. The test aims at
+// about twice span, because two such requests can be in flight.
 func (r *Repeats) Check(tenant string, span time.Duration, oldest, newest int64) (isSafe, isScoutDue bool) {
 	t := r.lockTenant(tenant)
 	defer r.mu.Unlock()
@@ -183,9 +184,10 @@ type Scout struct {
 	Span   time.Duration // of the request
 }
 
-// scheduleRepeatAfter schedules a repeat for when the scout's last sample is delivered. It discards the current
-// reference if that would test a much greater age than needed: if it is much older than the scout's span, or belongs to
-// another group, which may be far behind.
+// scheduleRepeatAfter schedules a repeat for when the scout's last sample is delivered (t.dueAt). id is the scout's
+// group. It discards the current reference, so that a new one is chosen, if that reference would get no successor, or
+// would test the wrong age: if it is newer than the scout, much older than its span, or of another group, which may be
+// far behind.
 func (t *tenantRepeats) scheduleRepeatAfter(scout *Scout, id fsm.GroupID) {
 	isOfGroup := t.sample != nil && t.sample.Group() == id
 	getsSuccessor := t.hasSuccessor || t.hash == scout.Hash
@@ -246,8 +248,10 @@ func (t *tenantRepeats) refuseFor(ttl time.Duration) {
 	t.until = time.Now().Add(ttl)
 }
 
-// Summary reports whether the destination accepts repeats for all tenants tested so far, and whether that is known at
-// all.
+// Summary reports, for the status, whether the destination accepts repeats, and whether that is known at all. A recent
+// refusal for any tenant makes the answer no, and so does a vmagent, whose storage is unknown. Without a refusal, the
+// answer is yes for VictoriaMetrics, with an uncontradicted claim, or once a repeat was accepted. A configured span
+// overrides all of that.
 func (r *Repeats) Summary() (areAccepted, isKnown bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -275,8 +279,9 @@ func (r *Repeats) IsVictoriaMetrics() bool {
 	return r.isVictoriaMetrics
 }
 
-// TakeProductQuery reports whether the caller should now ask the destination which product it is, and if so postpones
-// the next query. The product matters only without a Claim.
+// TakeProductQuery reports whether the caller should now fetch the destination's start page, to tell VictoriaMetrics
+// from vmagent, and if so postpones the next query. That is needed only if response a came from one of the two, and no
+// window is configured.
 func (r *Repeats) TakeProductQuery(a client.Answer) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
