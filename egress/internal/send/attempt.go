@@ -90,10 +90,10 @@ func newProbe(r *payload.Request) *part {
 	return &part{request: r, effort: &effort{answer: unsent}, state: verdict.State{IsProbe: true}}
 }
 
-// patienceFor returns how long a request waits for a response; zero means remote_timeout. It is shorter only if quick
-// responses to other requests show that silence means a dead connection rather than a slow storage. So the full timeout
-// applies before the first delivery. It also applies once the part's connection has broken or fallen silent (p.cuts)
-// several times, or even once if no other request has been accepted since.
+// patienceFor returns how long a request waits on a silent connection; zero means the full remote_timeout. The time is
+// shorter only if quick responses to other requests show that silence means a dead connection rather than a slow
+// storage. So it is zero before the first delivery. It is also zero once the part's connection has broken or fallen
+// silent (p.cuts) several times, or even once if no other request has been accepted since.
 func (s *Sender) patienceFor(p *part) time.Duration {
 	slowest := s.Pace.Slowest()
 	hasOthersGoneOn := s.Health.IsAccepting() || s.Evidence.HasProofAfter(p.firstFailed)
@@ -103,9 +103,10 @@ func (s *Sender) patienceFor(p *part) time.Duration {
 	return max(patienceMin, 2*slowest)
 }
 
-// recordVerdict learns from a response that accepts or refuses samples. A refusal for timestamps counts as an
-// acceptance here, because it shows that the destination works. So does a refusal of series that were refused before,
-// but that is no proof for other requests. Any other refusal leaves the lane's health unchanged.
+// recordVerdict updates the lane's health and the destination's evidence after a response that accepts or refuses
+// samples. began is when the attempt started. A refusal for timestamps counts as an acceptance here, because it shows
+// that the destination works. So does a refusal of series that were refused before, but that is no proof for other
+// requests. Any other refusal leaves the lane's health unchanged.
 func (s *Sender) recordVerdict(p *part, a client.Answer, began flow.Moment) {
 	switch {
 	case a.Outcome == client.Delivered, a.Reason.AboutTime():

@@ -24,9 +24,10 @@ type boundary struct {
 	whole  client.Answer
 }
 
-// find returns Alike and the time up to which samples are refused, if up to witnesses series confirm that time.
-// Otherwise it returns Mixed. A binary search over the series' oldest samples finds roughly where refusals end. The
-// later samples of one series then refine that time, and a second series confirms it.
+// find searches for the time up to which the piece's samples are refused. A binary search over the series' oldest
+// samples finds it roughly, and up to witnesses series must agree. The later samples of one series then refine the
+// time, and a second series confirms it. The result is Alike with that time, or Mixed if the refusal does not follow a
+// single time.
 func (b boundary) find(ctx context.Context, witnesses int) (found verdict.Finding, upTo int64, err error) {
 	byOldest := slices.DeleteFunc(slices.Clone(b.piece.Series), func(s payload.Series) bool { return s.Samples == 0 })
 	slices.SortStableFunc(byOldest, func(x, y payload.Series) int { return cmp.Compare(x.Oldest, y.Oldest) })

@@ -62,8 +62,9 @@ func singleSampleProbes(c *payload.Contents, list []payload.Series, isStored boo
 	return probes
 }
 
-// probeSingles sends single samples from up to n series per piece of a refused request, and finds out whether they are
-// all refused with the same answer as the whole request. Usually the first two probes decide.
+// probeSingles sends single samples of a refused request, from up to n series, and returns Alike if all are refused in
+// the same way as the whole request. For a refusal of future samples it sends only the oldest sample. It takes series
+// from every piece if the storage has kept nothing of the request, and otherwise from the piece with the newest sample.
 func (s *Sender) probeSingles(ctx context.Context, p *part, in *payload.Inspection, n int, whole client.Answer) (verdict.Finding, error) {
 	var probes []*payload.Request
 	switch c := in.Newest; {
@@ -99,11 +100,12 @@ func (s *Sender) compareProbes(ctx context.Context, probes []*payload.Request, w
 }
 
 // compareWithOthers finds out whether a failure is specific to the part's tenant or group. It returns Mixed if the
-// destination has accepted another tenant or group since the part last failed, and otherwise Alike. If no other request
-// shows that, it probes with a sample of another group, and keeps checking while the part's tenant has to pause. With
-// Mixed it may also count the failure in p.state.Alone, which leads to a lane for the group. Only other tenants are
-// compared (onlyTenants) if the failure may be about the request's size, if the request has several groups, or if
-// groups cannot get lanes.
+// destination has accepted another tenant or group since the last comparison or the first failure, and otherwise Alike.
+// If no other request shows that, it probes with a neighbour, and keeps checking while the part's tenant has to pause.
+//
+// Siblings do not count (onlyTenants) if the failure may be about the request's size, if the request has several
+// groups, or if groups cannot get lanes. With Mixed it may count the failure in p.state.Alone; enough such failures
+// give the group its own lane.
 func (s *Sender) compareWithOthers(ctx context.Context, p *part, a client.Answer, f verdict.Facts) (verdict.Finding, flow.Others, error) {
 	id, since, failures := p.request.Group(), cmp.Or(p.compared, p.firstFailed), p.state.Failures
 	q, hasOtherTenants := probe.NeighbourQuery{Group: id}, s.Finder.HasOtherTenants(id.Tenant)
@@ -147,8 +149,9 @@ func (s *Sender) compareWithOthers(ctx context.Context, p *part, a client.Answer
 	}
 }
 
-// tryNeighbour sends a sample of another group, unless another part is already doing so. It returns the probe if it was
-// refused. isOverdue is true if the part has been failing for cursor.Patience.
+// tryNeighbour sends one waiting sample of another group, unless another part is already doing so. An acceptance shows
+// in s.Evidence; the probe is returned only if it was refused. isOverdue means that the part has been failing for
+// cursor.Patience, after which even a much newer sample may be tried (q.IsFar).
 func (s *Sender) tryNeighbour(ctx context.Context, q probe.NeighbourQuery, isOverdue bool) (refused *payload.Request, err error) {
 	if !s.comparing.TryLock() {
 		return nil, nil
@@ -220,8 +223,9 @@ func (s *Sender) isolate(r *payload.Request, a client.Answer, wholeTenant bool) 
 }
 
 // awaitProof checks that the destination accepts other samples, before the refusal of a part is believed. A destination
-// may refuse everything for a while, for example because of a quota or a missing tenant. If another sample is accepted,
-// awaitProof sets p.effort.isProven. Otherwise it records a failure and pauses. Only one part searches at a time.
+// may refuse everything for a while, for example because of a quota or a missing tenant. If another request was
+// accepted since the part's first refusal, or a probe is accepted now, it sets p.effort.isProven. Otherwise it records
+// a failure and pauses, for longer after each such round (s.rounds). Only one part sends these probes at a time.
 func (s *Sender) awaitProof(ctx context.Context, p *part, in *payload.Inspection, a client.Answer) error {
 	since := s.Evidence.Now()
 	p.refusedAt = cmp.Or(p.refusedAt, since)
@@ -318,10 +322,10 @@ func (s *Sender) candidates(in *payload.Inspection, a client.Answer) iter.Seq2[*
 	}
 }
 
-// seekProof sends single samples until one is accepted: first from the part itself, then from another group, then later
-// samples of the part's group. isMore reports whether more samples are waiting after the part. The result is recorded
-// in s.Evidence. Samples ahead of their turn can make older ones too old, so they are tried at the first chance, and
-// then in ever rarer rounds.
+// seekProof sends single samples until the destination accepts one, which then shows in s.Evidence as proof after
+// since. It tries the part's own series (own), then another group, then later samples of the part's group. A later
+// sample can make older ones too old, so those are tried at the first chance, and then in ever rarer rounds (s.rounds).
+// isMore reports whether more samples are waiting after the part.
 func (s *Sender) seekProof(ctx context.Context, p *part, own iter.Seq2[*payload.Contents, payload.Series], since flow.Moment,
 ) (isMore bool, err error) {
 	var c *payload.Contents
@@ -370,11 +374,13 @@ func (s *Sender) tryLive(ctx context.Context) error {
 	return err
 }
 
-// lookAhead probes with samples from outside a refused piece, and reports whether more samples are waiting after the
-// piece. If a storage recovers just when it gets a sample ahead of its turn, it refuses the older samples afterwards.
-// To keep that risk small, each such probe is sent immediately after an old sample was refused again. If a later sample
-// of the series of is accepted, or refused only for its timestamp, s.provenUpTo records that as proof for the group's
-// earlier batches.
+// lookAhead seeks proof with samples from outside the refused piece c: one from another group, and others from c's own
+// group, mainly later samples of the series `of`, as reach allows. It reports whether more samples are waiting after c.
+//
+// If a storage recovers just when it gets a sample ahead of its turn, it refuses the older samples afterwards. To keep
+// that risk small, each such probe is sent immediately after an old sample was refused again. If a later sample of the
+// series is accepted, or refused only for its timestamp, s.provenUpTo records that as proof for the group's earlier
+// batches.
 func (s *Sender) lookAhead(ctx context.Context, c *payload.Contents, of payload.Series, reach probe.Reach,
 	since flow.Moment,
 ) (bool, error) {

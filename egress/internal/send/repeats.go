@@ -12,9 +12,10 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// makeRepeatable returns the part whole if it is safe to retry, and otherwise divided by time. If that is not known
-// yet, it first delivers one of the part's series as a scout. A request with a single series cannot hide the failure of
-// an ingester, and a repeat of one of its samples then shows whether the rest is safe.
+// makeRepeatable returns the part whole if it is safe to retry, and otherwise divided into smaller requests. A request
+// with several samples of a series is safe only if the storage accepts repeats. Otherwise its retry is refused as out
+// of order, which can hide that one ingester has not stored its series. If that is not known yet, it first delivers one
+// series as a scout, and a repeat of that series' sample then decides.
 func (s *Sender) makeRepeatable(ctx context.Context, p *part) (payload.Division, error) {
 	r, span := p.request, min(p.request.Span(), probe.SpanMax)
 	if span == 0 || p.scout != nil {
@@ -103,8 +104,9 @@ func (s *Sender) isScoutTooOld(ctx context.Context, r *payload.Request, scout pa
 	return false, nil
 }
 
-// repeatIfDue is called after each delivery. It updates Claim and Repeats, and sends a repeat if one is due. A repeat
-// that keeps failing counts as refused.
+// repeatIfDue is called after each delivery. It lets Claim and Repeats pick delivered samples that they can send again
+// later, and if a test of repeats is due, sends that sample and records the response. A repeat that keeps failing
+// counts as refused. When needed, it also asks whether the destination is VictoriaMetrics or vmagent.
 func (s *Sender) repeatIfDue(ctx context.Context, delivered *part, a client.Answer) (err error) {
 	if s.Repeats.TakeProductQuery(a) {
 		if product, hasResponded := s.Client.AskProduct(ctx); hasResponded {

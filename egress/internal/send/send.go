@@ -212,8 +212,8 @@ func (s *Sender) offerOnce(ctx context.Context, p *part) (parts []*part, inOrder
 	return parts, d.InOrder, err
 }
 
-// removeExcluded removes the samples that this lane must no longer send: those of newly isolated groups, and those past
-// the age limit.
+// removeExcluded removes the samples that this lane must no longer send, because their group has just got an isolated
+// lane, or because they are older than sample_age_limit.
 func (s *Sender) removeExcluded(r *payload.Request) {
 	r.Remove(s.Lanes.Takes)
 	s.Filter.DropAged(r)
@@ -303,12 +303,13 @@ func (s *Sender) sendAndApplyVerdicts(ctx context.Context, p *part) (next payloa
 	return next, err
 }
 
-// addSearchFacts updates the facts that a search depends on, which concurrent requests may have changed. These are
-// whether the budget allows another step, and whether there is proof. It also adds the facts about the lane, which
-// decide whether refused samples are held in the log for a replay.
+// addSearchFacts updates the facts for verdict.Decide that concurrent requests may have changed. MaySplit says that the
+// budget allows another step of the search: the request has free steps left, or the shared budget (s.splits) has. With
+// IsCrowded, so many series are refused that only the surplus of the shared budget may be used. IsProven says that
+// there is proof.
 //
-// MaySplit says that the budget allows a step, and IsCrowded that the part may use only spare budget. IsOwed says that
-// the storage is still missing the lane's samples, although it has newer ones.
+// It also adds the facts about the lane. IsOwed says that the storage is still missing the lane's samples although it
+// has newer ones, so that the log must hold them if they are refused.
 func (s *Sender) addSearchFacts(p *part, a client.Answer, f *verdict.Facts) {
 	_, isCrowded := s.Refused.Of(p.request.Tenant)
 	f.IsCrowded = isCrowded && !a.Partial && p.state.Class != verdict.Unknown
@@ -340,8 +341,8 @@ func (s *Sender) chargeSearchBudget(p *part, v verdict.Verdict, f verdict.Facts)
 }
 
 // pause makes a request back off if it keeps failing while others succeed. The lane's pause at the gate does not cover
-// that case, because every success resets it. inRow is the number of consecutive failures behind that pause, so a
-// request that has failed no more often needs no pause of its own. The backoff counts from the time failed.
+// that case, because every success resets it. inRow is the number of consecutive failures on which the lane's pause is
+// based; a request that has not failed more often than that does not wait here. failed is when its last attempt ended.
 func (s *Sender) pause(ctx context.Context, p *part, inRow int, failed time.Time) error {
 	s.removeExcluded(p.request)
 	if len(p.request.Pieces) == 0 || p.state.Failures <= inRow {
