@@ -1,6 +1,6 @@
 package verdict
 
-// Proof lists the evidence that a destination accepts samples other than those of a refused request. Without proof the
+// Proof lists the evidence that a destination accepts other samples while it refuses a request. Without proof the
 // samples wait, because the destination may be refusing everything for a while, for example because of a quota or a
 // missing tenant.
 type Proof struct {
@@ -12,7 +12,9 @@ type Proof struct {
 	HasLaterSample bool
 }
 
-// Holds reports whether there is enough proof to blame a refusal on the request's samples. s is the request's history.
+// Holds reports whether the destination is known to accept other samples, so that a refusal can be blamed on the
+// request's own samples. s is the request's history. An accepted part of the same planned request counts only for a
+// crowded job.
 func (p Proof) Holds(s State) bool {
 	if p.WasFound || p.HasLaterSample {
 		return true

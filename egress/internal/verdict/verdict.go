@@ -425,14 +425,18 @@ func classOf(a client.Answer) Class {
 	return Bad
 }
 
-// isKnown reports whether the series were refused in this way before. If so, they need no new search until one is due.
-// Suspect series count too if the storage keeps the good samples, because a search would then save none.
+// isKnown reports whether the request's series were refused before for the same kind of reason as now: their
+// timestamps, or anything else. If so, they need no new search until one is due. Suspect series, which were refused
+// together without a search finding the bad ones, count too if the storage keeps the good samples, because a search
+// would then save none.
 func isKnown(s State, a client.Answer) bool {
 	return s.Class == classOf(a) || s.Class == Suspect && a.Partial
 }
 
-// giveUp ends a search. isCertain means that every series of the request is refused. Otherwise a destination that keeps
-// the good samples has probably stored most of them, so they count as unconfirmed.
+// giveUp returns the verdict that ends a search, and remembers the request's series as refused. isCertain means that
+// every one of them is refused. If that is not certain and the storage keeps good samples, it has probably stored most
+// of them, so they are dropped as unconfirmed. Otherwise samples that are refused for their timestamps are dropped, and
+// all others become dead letters.
 func giveUp(s State, a client.Answer, isCertain bool) Verdict {
 	switch {
 	case a.Partial && !isCertain:
