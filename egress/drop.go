@@ -37,9 +37,9 @@ func (e *Egress) Skip(ctx context.Context, name string, to uint64) error {
 	return e.drop(ctx, DroppedSkipped, to, name)
 }
 
-// DropOldest drops the oldest batches of a destination's backlog until it is smaller by the given bytes of bodies, or
-// empty. It counts them as dropped{full}. It works on the leader only. The backlog is what any of the destination's
-// cursors still has to deliver, apart from a replay.
+// DropOldest drops a destination's oldest undelivered batches, until their bodies add up to the given bytes or none is
+// left. It counts their samples as dropped{full}. Batches that only a replay still needs do not count. It works on the
+// leader only.
 func (e *Egress) DropOldest(ctx context.Context, name string, bytes uint64) error {
 	dest, err := e.findDestination(name)
 	if err != nil {
@@ -121,9 +121,9 @@ func (e *Egress) drop(ctx context.Context, reason string, to uint64, names ...st
 	return all.Wait()
 }
 
-// haltLanes stops the deliveries whose cursors are about to be moved past dropped samples, and waits for them. It stops
-// them concurrently, because each may wait for a request in flight. A lane that is created meanwhile gets no delivery,
-// because the caller holds the lock startStop, without which none is started.
+// haltLanes stops the deliveries whose cursors the drop is about to move, and waits until they have ended. It stops
+// them concurrently, because each may wait for a request in flight. The caller holds startStop, so no delivery is
+// started meanwhile.
 func (e *Egress) haltLanes(what cursor.Drop) {
 	var all sync.WaitGroup
 	for _, lane := range what.Lanes() {

@@ -8,9 +8,9 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// awaitEarlier waits until the group's batches that precede a late batch in the log are delivered. They may contain
-// older samples, which a storage without an out-of-order window would refuse once it has the late ones. A late batch is
-// one that entered the log after newer samples of its group, the servers of one HA pair.
+// awaitEarlier blocks until a late batch may be sent. A late batch entered the log after newer samples of its group (an
+// HA pair). It must wait for the group's earlier batches in the log, because they may contain even older samples, which
+// a storage without an out-of-order window would refuse afterwards.
 func (d *delivery) awaitEarlier(ctx context.Context, late *payload.Account) error {
 	for {
 		dest, _ := d.raft.State.Destination(d.lane.Destination)
@@ -23,10 +23,10 @@ func (d *delivery) awaitEarlier(ctx context.Context, late *payload.Account) erro
 	}
 }
 
-// hasEarlierUndelivered reports whether another lane may still have to deliver a batch of the group that precedes a
-// late batch in the log. That can be an overtaken part, which is a backlog that newest_first has jumped over, or the
-// separate cursor that the group or its tenant has if isApart is true. The common cursor needs no check, because the
-// late lane never passes it.
+// hasEarlierUndelivered reports whether a batch that precedes a late batch in the log may still be undelivered for the
+// same group. That is so if a backlog that newest_first has skipped (Overtaken) begins before the late batch, or if the
+// group or its tenant has a separate cursor (isApart) that has not reached it. The destination's main cursor needs no
+// check, because late batches are sent only after it has passed them.
 func hasEarlierUndelivered(dest *fsm.Destination, late *payload.Account) bool {
 	if parts := dest.Overtaken(); len(parts) > 0 && parts[0].Cursor < late.Index {
 		return true

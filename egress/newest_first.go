@@ -46,10 +46,9 @@ type Overtaken struct {
 	FreshTo time.Time
 }
 
-// reach returns how far the storage's newest sample may be ahead of a sample that is still waiting, when newest_first
-// lets new samples overtake a backlog. That is nine tenths of the storage's out-of-order window. If overtaking is not
-// allowed, it returns zero and the reason. The configured window (the claim) is contradicted once the storage has
-// refused a test sample within it.
+// reach returns how far newest_first may let new samples get ahead of a sample that is still waiting: nine tenths of
+// the storage's out-of-order window. If new samples must not go first, it returns zero and the reason. isContradicted
+// means that the storage has refused a test sample within the configured window.
 func (d *delivery) reach() (reach time.Duration, whyNot string) {
 	_, isContradicted := d.memory.claim.Contradiction()
 	switch window := d.target.OutOfOrderWindow; {
@@ -79,17 +78,16 @@ func (d *delivery) mayOvertake() bool {
 	return reach > 0
 }
 
-// canConfirm reports whether the storage's responses tell anything about its window. VictoriaMetrics and vmagent accept
-// every sample, so there the configuration alone decides. claim is nil if no out-of-order window is configured, and
-// then there is nothing to confirm.
+// canConfirm reports whether the storage's out-of-order window can be tested by resending delivered samples. It cannot
+// if no window is configured (claim is nil), or with VictoriaMetrics and vmagent, which accept every sample.
 func (d *delivery) canConfirm() bool {
 	return d.memory.claim != nil && !d.memory.repeats.IsVictoriaMetrics()
 }
 
-// watchBacklog implements newest_first during a session of the common lane. It returns errOvertake as soon as new
-// samples may overtake the backlog, which ends the session so that the cursor can jump to the end of the log. Until
-// then it tells the gate whether live samples are delayed, and stores in d.inOrder, for the status, why there is no
-// jump.
+// watchBacklog implements newest_first while the destination's main cursor is being delivered. It returns errOvertake
+// as soon as new samples may be sent before the backlog; delivery then stops, and the cursor jumps to the end of the
+// log. Until then it stores in d.inOrder, for the status, why there is no jump, and keeps the gate informed of whether
+// new samples are delayed.
 func (d *delivery) watchBacklog(ctx context.Context, sender *send.Sender) error {
 	defer d.memory.gate.SetLiveLate(false)
 	for flow.Sleep(ctx, checkInterval) == nil {
@@ -111,11 +109,10 @@ func (d *delivery) watchBacklog(ctx context.Context, sender *send.Sender) error 
 	return context.Cause(ctx)
 }
 
-// startWindowTest starts to test whether the storage has the out-of-order window that is needed before the cursor jumps
-// over the backlog. It does so by resending delivered samples. If they are accepted and the jump is still advisable, it
-// returns the window that the jump needs by now, and leaves the test in d.windowTest to be finished. Otherwise it
-// returns nil, and may give a reason for the status. After a failed test, no new one starts before d.testAgain, because
-// each test interrupts delivery.
+// startWindowTest begins to test, by resending delivered samples, whether the storage has the out-of-order window that
+// a jump over the backlog needs. If it accepts them and the jump is still advisable, the result is the updated need,
+// and d.windowTest holds the test for finishWindowTest. Otherwise the result is nil, perhaps with a reason for the
+// status. Tests interrupt delivery, so after a failed one none starts before d.testAgain.
 func (d *delivery) startWindowTest(ctx context.Context, sender *send.Sender, need *probe.Need) (_ *probe.Need, whyNot string, err error) {
 	if time.Now().Before(d.testAgain) {
 		return nil, probe.NotConfirmed, nil
@@ -128,9 +125,10 @@ func (d *delivery) startWindowTest(ctx context.Context, sender *send.Sender, nee
 	return need, whyNot, nil
 }
 
-// maxStretchSpan returns the most sample time that the planner may turn into requests at once (a stretch), starting
-// with the batch first, or zero for no limit. Before newest_first jumps over a backlog, the storage's out-of-order
-// window is tested by resending delivered samples, and that test may need short stretches; see probe.Claim.LeadFor.
+// maxStretchSpan returns the most sample time that the planner may turn into requests at once, starting with the batch
+// first, or zero for no limit. A limit applies only with newest_first, around a test of the storage's out-of-order
+// window. Before the test, short requests quickly deliver a sample that it can resend. After it, requests must stay
+// within the window that it has confirmed.
 func (d *delivery) maxStretchSpan(first *backlog.Batch) time.Duration {
 	if !d.lane.IsCommon() || !d.target.NewestFirst || !d.canConfirm() {
 		return 0
@@ -150,10 +148,10 @@ func (d *delivery) lag(ctx context.Context, dest *fsm.Destination) (time.Duratio
 	return d.raft.Now().Sub(time.UnixMilli(first.Time)) - d.target.Queue.deadline(), first
 }
 
-// recordLag tells the gate whether live samples are delayed although the destination accepts them. Two kinds of lanes
-// then leave the link to them: the backlogs that newest_first has jumped over (overtaken parts), and the lane of late
-// batches. It also allows another jump, by clearing d.jumpedAt, once the backlog is delivered or a new outage has
-// started.
+// recordLag tells the gate, which shares the destination among its lanes, whether new samples are delayed although the
+// destination accepts them. Skipped backlogs and late batches then leave the bandwidth to the new samples. It also
+// clears d.jumpedAt, which lets newest_first skip another backlog, once the last one is delivered or a new outage has
+// begun.
 func (d *delivery) recordLag(ctx context.Context) {
 	dest, _ := d.raft.State.Destination(d.lane.Destination)
 	lag, _ := d.lag(ctx, &dest)
@@ -246,9 +244,9 @@ func (d *delivery) planJump(ctx context.Context) (need *probe.Need, whyNot strin
 	return &probe.Need{Extent: waiting, After: lowest, Survey: d.survey, Wanted: time.Duration(seconds * float64(time.Second))}, ""
 }
 
-// overtake moves the cursor to the end of the log, and leaves the skipped backlog to a new lane, so that new samples
-// are sent first. If a test of the storage's out-of-order window has been started, that must pass first. It runs
-// between two sessions. If it fails, the next session continues in order.
+// overtake moves the cursor to the end of the log, so that new samples are sent first; a new lane delivers the skipped
+// backlog. If a test of the storage's out-of-order window has been started, that must pass first. The lane must not be
+// sending during the call. If the test or the command fails, delivery continues in order.
 func (d *delivery) overtake(ctx context.Context) {
 	if d.windowTest != nil && !d.finishWindowTest(ctx) {
 		return
@@ -294,10 +292,10 @@ func (d *delivery) describeEvidence() string {
 	}
 }
 
-// awaitOvertaken blocks while sending samples up to the time newest could push an overtaken sample out of the storage's
-// out-of-order window. Overtaken parts are the backlogs that newest_first has jumped over, and that are still being
-// delivered. While the common lane waits, they have the whole link, and stay safe even if the estimate of their speed
-// was wrong.
+// awaitOvertaken blocks while sending samples up to the time newest could make the storage refuse, as too old, a
+// backlog that newest_first has skipped and that is still being delivered. It waits while that backlog's oldest sample
+// is further back than reach, the usable part of the out-of-order window. Meanwhile the backlog has all the bandwidth,
+// so it stays safe even if its speed was overestimated.
 func (d *delivery) awaitOvertaken(ctx context.Context, newest int64) error {
 	for {
 		dest, _ := d.raft.State.Destination(d.lane.Destination)
@@ -319,14 +317,14 @@ func (d *delivery) awaitOvertaken(ctx context.Context, newest int64) error {
 	}
 }
 
-// isCatchingUp reports whether the common lane has a backlog itself, as after a second outage, while an older backlog
-// that newest_first has jumped over (an overtaken part) is still waiting. Delivering the newer backlog moves the
-// storage's newest sample forward in leaps, which could make the older one too old. So the caller then relies only on
-// as much of the out-of-order window as tests have confirmed, and waits for the overtaken part otherwise.
+// isCatchingUp reports whether the main cursor has a backlog again, as after a second outage, while a backlog that
+// newest_first skipped earlier is still waiting. Delivering the newer backlog advances the storage's newest sample in
+// leaps, which could make the older backlog too old. So the caller then relies only on as much of the out-of-order
+// window as tests have confirmed.
 //
-// It returns false if waiting would not help, because the overtaken part fails while other lanes succeed. It also
-// returns false before a new leader's first request, which is needed to find that out, and if the window cannot be
-// tested.
+// It returns false if the window cannot be tested, or if waiting for the older backlog would not help, because it fails
+// while other lanes succeed (FailedAlone). It also returns false until a new leader has sent a first request (IsTried),
+// without which such a failure would not show.
 func (d *delivery) isCatchingUp(ctx context.Context, dest *fsm.Destination) bool {
 	if !d.canConfirm() || !d.health.Report().IsTried {
 		return false

@@ -103,9 +103,9 @@ func (e *Egress) ageLimit(name string) time.Duration {
 	return 0
 }
 
-// checkAge returns ErrPastAgeLimit if sample_age_limit would drop all samples of the plan, or any held sample. The log
-// holds samples that the destination refused as too old until a replay has passed them, so the replay would otherwise
-// end that hold without sending its samples.
+// checkAge returns ErrPastAgeLimit if sample_age_limit would drop all samples of the plan, or any held sample. Held
+// samples were refused as too old, and the log keeps them only until a replay has passed them. A replay that drops them
+// for their age would lose them permanently.
 func (p *ReplayPlan) checkAge(limit time.Duration, now time.Time) error {
 	decisive, which := p.Newest, "the newest one"
 	if !p.oldestHeld.IsZero() {
@@ -144,8 +144,9 @@ func (p *ReplayPlan) addBatch(b *backlog.Batch, oldestWanted int64) {
 	}
 }
 
-// command returns the command that starts the plan at its first checkpoint that the log still retains. A checkpoint is
-// a possible start of the replay; the batches before it are subtracted from the plan's backlog.
+// command returns the log command that starts the replay. retainedFrom is the first index that the log still retains.
+// If the plan's first batches have expired since it was made, the replay starts at the first later checkpoint (a
+// position recorded during planning), and its totals omit the batches before that.
 func (p *ReplayPlan) command(retainedFrom uint64, now time.Time) (*fsm.ReplayOp, error) {
 	i := slices.IndexFunc(p.checkpoints, func(c checkpoint) bool { return c.index+1 >= retainedFrom })
 	if i < 0 || p.checkpoints[i].passed == p.Backlog {

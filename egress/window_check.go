@@ -63,8 +63,9 @@ type ageCheck struct {
 	tenant   string
 }
 
-// run confirms an age only if a sample of that age is accepted, and a far older control sample is refused. vmagent and Mimir
-// with ingest storage respond before they validate a sample, so they accept both. A request that fails is an error.
+// run sends a sample with timestamp at, and returns the response if it is refused for its time. If it is accepted, run
+// sends a control sample that is a year older. If that is accepted too, the result is ConfirmsAnyAge and proves
+// nothing: vmagent and Mimir with ingest storage respond before they validate a sample. A failed request is an error.
 func (c ageCheck) run(ctx context.Context, at time.Time) (LateCheck, error) {
 	if refusal, err := c.offer(ctx, at); refusal != "" || err != nil {
 		return LateCheck{Refusal: refusal}, err
