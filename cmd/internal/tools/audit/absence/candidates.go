@@ -81,8 +81,9 @@ func (s *search) findCandidates(ctx context.Context, absences []*compare.Absence
 	return best, nil
 }
 
-// listCandidates queries the stored series that share some labels with the absent series, and keeps those that differ
-// least. It omits series that the server currently sends, such as those for the other CPUs of a host.
+// listCandidates returns, for each absence, the few stored series in the search area that differ least from the absent
+// series. It omits series that the server still sends (sentToday), such as those for the other CPUs of a host: they
+// exist in their own right, so they are not the absent series under earlier labels.
 func (s *search) listCandidates(ctx context.Context, absences []*compare.Absence, in searchArea) ([]*candidate, error) {
 	q := fetch.Query{Form: fetch.Last, Period: spanOfAbsences(absences), IsNarrow: true}
 	byMetric := map[string][]int{}
@@ -137,8 +138,8 @@ func withCandidate(kept []*candidate, a *compare.Absence, stored compare.Series)
 	return kept[:min(len(kept), candidatesMax)]
 }
 
-// withFewOfEachChange keeps only the candidates of the first few absences for each change and period. That is enough to
-// detect a new external label, even in a job with a thousand metrics.
+// withFewOfEachChange keeps the candidates of only triesMax absences for each label change and period, so that fewer
+// samples have to be read. That is enough to detect a new external label, even in a job with a thousand metrics.
 func withFewOfEachChange(candidates []*candidate) (kept []*candidate) {
 	byChange := map[string][]*compare.Absence{}
 	for _, c := range candidates {

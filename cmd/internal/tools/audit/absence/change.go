@@ -58,7 +58,8 @@ func changeBetween(series *compare.Series, stored labels.Labels) (c change) {
 // key returns a string that is the same for equal changes, for use as a map key.
 func (c change) key() string { return fmt.Sprint([]labelChange(c)) }
 
-// earlierLabels returns the labels that a series had, without those whose values are not known.
+// earlierLabels returns the labels that a series had in the storage before change c. Rewritten labels are left out,
+// because their earlier values are not known.
 func (c change) earlierLabels(series *compare.Series) labels.Labels {
 	b := labels.NewBuilder(series.Labels)
 	for _, l := range c {
@@ -96,7 +97,7 @@ func (c change) added() (names []string) {
 	return names
 }
 
-// touches reports whether the change affects a label in set.
+// touches reports whether the change adds, removes or alters any label whose name is in set.
 func (c change) touches(set labels.Labels) bool {
 	return slices.ContainsFunc(c, func(l labelChange) bool { return set.Has(l.name) })
 }

@@ -16,8 +16,9 @@ type filters struct {
 	sendsUp  func(job string) bool
 }
 
-// findNeverStored returns the absences that a filter may explain. Their series were never stored, although their group
-// is stored for a time at which the servers had these series.
+// findNeverStored returns the absences that a filter may explain, so that a refill does not send them. Such a series
+// has no earlier stored sample, and is also missing at a time when the servers had it and other series of its group
+// were stored. from is the start of the view.
 func (f *filters) findNeverStored(ctx context.Context, absences []*compare.Absence, from int64) ([]*compare.Absence, error) {
 	absences, err := f.withoutStoredBefore(ctx, absences, from)
 	if err != nil {
@@ -151,10 +152,10 @@ func (f *filters) checkWithin(ctx context.Context, a *compare.Absence, signs *fi
 	return nil
 }
 
-// checkWithinShort checks which metrics of the job are stored at the middle of an absence, and adds what they show to
-// signs. It is for an absence of a few minutes, in which no whole moment is far enough from the edges. If the absence
-// is shorter than two ragged edges and the series is stored afterwards, only a job that is stored without the metric
-// remains a sign of a filter.
+// checkWithinShort looks for signs of a filter in the metrics of the job that are stored at the middle of an absence.
+// It is for an absence of a few minutes, in which no whole moment is far enough from the edges. If the absence is
+// shorter than two ragged edges and the series is stored afterwards, the series may just have resumed later than
+// others. The only sign that counts then is that its own job is stored without the metric.
 func (f *filters) checkWithinShort(ctx context.Context, a *compare.Absence, signs *filterSigns) error {
 	middle := (a.Lacking.From + a.Lacking.To) / 2
 	metrics, err := f.jobs.storedAt(ctx, a, compare.Period{From: middle, To: middle + 1}.Widen(a.Series.Interval()/2))
@@ -180,15 +181,17 @@ func (f *filters) updateSigns(a *compare.Absence, metrics metricSet, signs *filt
 	}
 }
 
-// hasWholeMetric reports whether the metric of the absent series is stored, other than by an interrupted refill. A
-// refill sends `up` last, so an interrupted one leaves the metric without `up`.
+// hasWholeMetric reports whether metrics, the stored metrics of a job, include the metric of the absent series, and
+// that metric is not just left over from an interrupted refill. A refill sends `up` last. So if the job sends `up`, the
+// metric counts only if `up` is stored too.
 func (f *filters) hasWholeMetric(a *compare.Absence, metrics metricSet) bool {
 	return metrics.has(a.Series) && (metrics["up"] || !f.sendsUp(a.Series.Job()))
 }
 
-// checkAround checks the job at the given moments outside an absence, until it finds the metric stored. It adds that
-// moment to signs.withMetric, for the caller to check the series itself there. If it first finds the job stored without
-// the metric although the servers had the metric, it sets signs.lacksMetric.
+// checkAround looks for signs of a filter at moments outside an absence, the nearest first. It stops at the first
+// moment at which the metric of a is stored, and adds that moment to signs.withMetric, so that the caller can check the
+// series itself there. If, before that, the job is stored without the metric although the servers had the metric, it
+// sets signs.lacksMetric.
 func (f *filters) checkAround(ctx context.Context, a *compare.Absence, moments []compare.Period, signs *filterSigns) error {
 	moments, err := f.startAtEdgeOfGap(ctx, a, moments)
 	if err != nil {

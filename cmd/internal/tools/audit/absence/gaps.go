@@ -31,9 +31,10 @@ func sideLength(interval int64) int64 {
 
 func delayOf(a *compare.Absence) compare.Delay { return a.Series.Delay }
 
-// decideUnrelated limits a refill to the requested period. Of the earlier timestamps, it allows only samples that were
-// scraped within the period, and the start of a hole that continues into the named gap. All other earlier samples get
-// the verdict Unrelated, and are not sent.
+// decideUnrelated keeps a refill from sending samples from before the requested period, by adding the verdict Unrelated
+// for them to out. There are two exceptions: delayed samples that were scraped within the period, and the start of a
+// hole that continues into the named gap. judged is the period of the view, and interval is the longest scrape
+// interval.
 func (j *Judge) decideUnrelated(
 	ctx context.Context, absences []*compare.Absence, judged compare.Period, interval int64, out verdicts,
 ) error {
@@ -52,9 +53,9 @@ func (j *Judge) decideUnrelated(
 	return nil
 }
 
-// findLossStarts returns the time from which to refill each series whose hole continues into the named gap. That is the
-// series' last stored sample before the gap, if a stuck shard has stopped it before the requested period. It also
-// records the earliest such time for EarliestLoss, so that the caller can read further back.
+// findLossStarts finds the series that a stuck shard may have stopped before the named gap, and that resume after it.
+// For each, it returns the time from which to refill: its last stored sample, or the start of the requested period if
+// that is earlier. It also records the earliest such time for EarliestLoss, so that the caller can read further back.
 func (j *Judge) findLossStarts(
 	ctx context.Context, absences []*compare.Absence, interval int64,
 ) (map[*compare.Absence]int64, error) {
@@ -84,8 +85,9 @@ func (j *Judge) findLossStarts(
 	return starts, nil
 }
 
-// decideSkipped marks what lies in a skipped gap, or in its ragged edges unless those are part of another gap. An
-// operator has accepted that loss, so nothing is sent for it.
+// decideSkipped gives the verdict Skipped to the parts of absences that lie in a skipped gap: an operator has accepted
+// that loss, so nothing is sent for it. The verdict also covers the gap's ragged edges, unless they are part of another
+// gap, and the earlier timestamps that a delayed series has lost in the gap.
 func (j *Judge) decideSkipped(absences []*compare.Absence, interval int64, out verdicts) {
 	for _, skipped := range j.gaps.Skipped {
 		edges := compare.Subtract([]compare.Period{skipped.Widen(raggedEdge(interval))}, j.gaps.Listed)
@@ -129,8 +131,9 @@ func (j *Judge) decideInGaps(ctx context.Context, absences []*compare.Absence, i
 	return j.decideLosses(ctx, absences, interval, compare.Delay{}, out)
 }
 
-// decideLosses judges absences that have the same delay. Where two gaps are near each other, a verdict that withholds a
-// series takes precedence over one that sends it.
+// decideLosses adds verdicts to out for what each listed gap has lost of series with this delay. The first verdict for
+// a time applies, so those that send samples (sent) are added last. Where two gaps are near each other, a verdict that
+// withholds a series then takes precedence.
 func (j *Judge) decideLosses(
 	ctx context.Context, absences []*compare.Absence, interval int64, delay compare.Delay, out verdicts,
 ) error {

@@ -111,7 +111,9 @@ func (j *jobIndex) storedAt(ctx context.Context, a *compare.Absence, moment comp
 	return metrics, nil
 }
 
-// isGroupStored reports whether the storage had any series of the group at moment, before this run.
+// isGroupStored reports whether the storage had any series of the group at moment, before this run. If this run has
+// already refilled that moment, a query would find the run's own samples, so the result is false unless an earlier
+// answer is cached. The caller must hold mu.
 func (j *jobIndex) isGroupStored(ctx context.Context, a *compare.Absence, moment compare.Period) (bool, error) {
 	isStored, isKnown := j.groupStored[moment]
 	if isKnown || slices.ContainsFunc(j.refilled[compare.JobMetric{Metric: anyOfGroup}], moment.Overlaps) {
@@ -132,9 +134,11 @@ func (j *jobIndex) isGroupStored(ctx context.Context, a *compare.Absence, moment
 	return isStored, nil
 }
 
-// queryMetrics returns the stored metrics of the job's series that have the labels in set and none of the labels in
-// without. If set has no job label, it returns the metrics of the series without a job, plus the placeholder anyOfGroup
-// if anything with these labels is stored.
+// queryMetrics returns the metric names of the job's series that are stored in p, and that have the labels in set and
+// none of the labels in without. If the storage refuses the query as too large, it is divided by metric name.
+//
+// If set has no job label, it returns the metrics of the series without a job, such as rule results. It then adds the
+// placeholder anyOfGroup if any series with these labels is stored, with or without a job.
 func (j *jobIndex) queryMetrics(
 	ctx context.Context, job string, set labels.Labels, p compare.Period, without ...string,
 ) (metricSet, error) {
@@ -190,8 +194,9 @@ func withName(set labels.Labels, metric string) labels.Labels {
 	return labels.NewBuilder(set).Set(model.MetricNameLabel, metric).Labels()
 }
 
-// sentAt returns the metrics of a job that all servers with that job have at moment. The current server has these,
-// whichever server it was.
+// sentAt returns the metrics of a job that should be in the storage at moment: those that every server with that job
+// sends. It is not known which server was current, so a metric that only some servers have does not count. The result
+// is cached.
 func (j *jobIndex) sentAt(ctx context.Context, job string, moment compare.Period) (metricSet, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

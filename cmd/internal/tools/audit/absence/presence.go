@@ -85,8 +85,9 @@ func queryWitnesses(ctx context.Context, reader Reader, servers int, p compare.P
 	return found, nil
 }
 
-// longestRun returns the longest period of stored samples without a hole. It considers only the time that the servers
-// still retain, because only a comparison with their series shows what a rule has dropped.
+// longestRun returns the longest period in which the group is stored without a pause of more than two scrape intervals.
+// It considers only the time for which the servers still have samples (p.scraped), because only a comparison with their
+// series shows what a filter has dropped.
 func (p presence) longestRun(interval int64) (longest compare.Period) {
 	times, first := compare.Within(p.times, p.scraped), 0
 	for i := range times {

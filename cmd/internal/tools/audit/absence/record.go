@@ -21,7 +21,7 @@ func newLoss(gap compare.Period, delay compare.Delay, interval int64) loss {
 	return loss{gap: gap, delay: delay, interval: interval, step: max(interval, delay.Blur())}
 }
 
-// isDelayed reports whether the loss is that of series whose timestamps lag behind their scrapes.
+// isDelayed reports whether the loss concerns series whose timestamps lag behind their scrapes.
 func (l loss) isDelayed() bool { return l.delay.Max > 0 }
 
 // timestamps returns the timestamps that were scraped during the gap.
@@ -48,8 +48,9 @@ func (l loss) hourBefore() compare.Period {
 	return compare.Period{From: l.timestamps().From - compare.DelayMax, To: l.timestamps().From}
 }
 
-// firstScrapes returns the period in which a series should resume: after its loss or, if its server has restarted,
-// after the gap.
+// firstScrapes returns the period in which a series that was lost in the gap should have its first samples again. It
+// starts where the lost timestamps end. It extends past the end of the gap, because a server that has restarted sends
+// no earlier timestamps.
 func (l loss) firstScrapes() compare.Period {
 	return compare.Period{From: l.timestamps().To, To: l.firstScrapesAfterRestart().To}
 }

@@ -127,8 +127,9 @@ func (s *search) queryEarlier(ctx context.Context, v *compare.View, c change, p 
 	return substitutes, nil
 }
 
-// mostAlike returns the samples of the candidate that is most likely to be the absent series, or nil if none can be.
-// There are several candidates only if a label was rewritten.
+// mostAlike returns the samples of the candidate that is most likely to be the absent series, or nil if none can be. Of
+// equally likely candidates, the one with the most samples wins. It first sets a.Period to the time in which any server
+// has the series. There are several candidates only if a label was rewritten.
 func mostAlike(a *compare.Absence, candidates []compare.Series) (samples []compare.Sample) {
 	var life compare.Period
 	for _, v := range a.Versions {

@@ -154,10 +154,12 @@ func isFilter(reason compare.Reason) bool {
 	return reason == compare.Filtered || reason == compare.PartlyFiltered
 }
 
-// mayBeFiltered reports whether r may be dropped by a filter that keeps only some series of its metric on a side, such
-// as those of some namespaces. There is no evidence whether a pod that starts within the gap would pass the filter. A
-// pod that ends within the gap is known to pass only if the filter also applied before the gap. side is an index into
-// r.sides, and isStoredBefore is set if the series being judged is stored on the first side.
+// mayBeFiltered reports whether r may be dropped by a filter that keeps only some series of its metric, such as those
+// of some namespaces. That is possible if r.sides[side] shows such a filter, and r is not stored on that side.
+//
+// If a pod starts within the gap, nothing shows whether it would pass the filter. If a pod ends within the gap, it is
+// known to pass only if it is stored on the first side (isStoredBefore), and the filter already applied there. With
+// g.hasRecoveredSeries, the two sides may have had different filters, so the first side proves nothing.
 func (g *gapRecord) mayBeFiltered(r *record, side int, isStoredBefore bool) bool {
 	if r.sides[side].isStored || !r.sides[side].isPartlyStored {
 		return false
@@ -166,9 +168,10 @@ func (g *gapRecord) mayBeFiltered(r *record, side int, isStoredBefore bool) bool
 	return !isKnownToPass
 }
 
-// hasStoppedEarly reports whether a series that seems filtered is stored in the hour before the loss and resumes at the
-// end of the gap, so that a stuck shard may explain it instead. A pod that ends within the gap cannot resume. If its
-// histogram would otherwise be sent without this bucket, the same bucket of the job's other pods counts instead.
+// hasStoppedEarly reports whether a series that seems filtered (bySides) may instead have been stopped by a stuck
+// shard: it is stored in the hour before the loss, and again right after the gap (isResumed). A pod that ends within
+// the gap cannot resume. So if the rest of its histogram would be sent (wouldSendSome), it is enough that the same
+// bucket of the job's other pods has resumed.
 func (g *gapRecord) hasStoppedEarly(r *record, bySides compare.Reason, whole *summary) bool {
 	return isFilter(bySides) && g.beginsBeforeEnd(r) && (r.isResumed || r.isBucketResumed && whole.wouldSendSome)
 }

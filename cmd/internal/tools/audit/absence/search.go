@@ -131,8 +131,9 @@ func (s *search) searchBeyondView(ctx context.Context, absences []*compare.Absen
 // stepReadMax is how much of each step beyond a view is read.
 const stepReadMax = 20 * minute
 
-// follow reads the steps, which are periods ever further outside a view, until the absences end or substitutes are
-// found. It returns the period over which the absences extend, and records any label change for all of that period.
+// follow searches for the substitutes of absences that continue outside a view. steps are periods ever further from the
+// view. It reads the nearest stepReadMax of each, until the absences end or substitutes are found. It returns the whole
+// period of the absences, and records any label change for all of that period.
 func (s *search) follow(ctx context.Context, absences []*compare.Absence, steps []compare.Period) (compare.Period, error) {
 	whole := spanOfAbsences(absences)
 	for _, period := range steps {
@@ -169,8 +170,8 @@ func (s *search) follow(ctx context.Context, absences []*compare.Absence, steps 
 	return whole, nil
 }
 
-// continuationOf returns the part of an absence that lies in an earlier or later view, or nil if no
-// server has samples there.
+// continuationOf returns the part of an absence that lies in v, an earlier (isBackward) or later view. That part
+// extends up to the nearest stored sample of the series. The result is nil if no server has samples there.
 func continuationOf(a *compare.Absence, v *compare.View, isBackward bool) *compare.Absence {
 	next := &compare.Absence{Stored: compare.ByLabels(v.Stored)[a.Series.Labels.Hash()]}
 	stretch := v.Seen
@@ -270,10 +271,11 @@ func (s *search) substitutesAmong(ctx context.Context, candidates []*candidate) 
 }
 
 // isSubstituteWithoutValues reports whether a candidate is a substitute when its values give no evidence, as with
-// alerts, or gauges from a server whose disk was emptied. A change that is already known for that time is always
-// accepted. Sending samples twice cannot be undone, so any other is accepted too, unless something else explains the
-// candidate. A rewritten label suggests another alert or pod. A label that may be external suggests another site, if
-// the job is still being written with the candidate's labels.
+// alerts, or gauges from a server whose disk was emptied. Storing samples twice cannot be undone, so in doubt it is. A
+// change that is already known for that time is always accepted. Otherwise the candidate is rejected in two cases:
+//
+// It has a rewritten label, which suggests another alert or pod. Or it differs in what may be an external label, and
+// the job is still being written with the candidate's labels, which suggests another site.
 func (s *search) isSubstituteWithoutValues(ctx context.Context, c *candidate) (bool, error) {
 	if s.found.has(c.change, c.absence.Period) {
 		return true, nil

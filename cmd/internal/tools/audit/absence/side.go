@@ -60,8 +60,8 @@ type metricOnSide struct {
 	missingFor int64          // the total time for which its unstored series were scraped
 }
 
-// isLongEnough reports whether something that was scraped for length cannot be absent by chance. That takes a minute,
-// or the whole side if the side is shorter.
+// isLongEnough reports whether a series that was scraped for length milliseconds would certainly be stored on this
+// side, unless a filter drops it. That takes a minute, or on a short side all of it but two scrape intervals.
 func (s *side) isLongEnough(length int64) bool {
 	return length > 0 && length >= min(minute, s.Length()-2*s.interval)
 }
@@ -76,8 +76,9 @@ func (s *side) findStored(ctx context.Context, absences []*compare.Absence) (map
 	return isStored, err
 }
 
-// compareMetrics records what the side contains of the absences' metrics. If a metric gives no evidence, it checks the
-// whole job. The results are cached in the side, for leavesOut and isPartlyFiltered.
+// compareMetrics reads which series of the absences' metrics are stored on this side. If a metric is not stored, and
+// was hardly scraped there, that says nothing about filters, so it checks the whole job instead. The results are cached
+// in the side, for leavesOut and isPartlyFiltered.
 func (s *side) compareMetrics(ctx context.Context, absences []*compare.Absence) error {
 	unknown := slices.DeleteFunc(slices.Clone(absences), func(a *compare.Absence) bool { return s.metricOf(a) != nil })
 	for _, ofJob := range compare.GroupBy(unknown, jobOfAbsence) {

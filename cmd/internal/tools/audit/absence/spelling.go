@@ -16,12 +16,12 @@ import (
 // exporter's spelling of their values, and Prometheus 3 writes le="1.0" for le="1".
 var boundLabels = []string{model.BucketLabel, model.QuantileLabel}
 
-// reviseBucketsOfUnread turns each hole in a stored histogram into a fault, unless another spelling of
-// the bound explains it.
+// reviseBucketsOfUnread revises the findings for buckets that are missing from the stored scrapes of a server that can
+// no longer be read (IsOfUnread). If the storage has such a bucket with another spelling of its bound, nothing is lost.
+// Otherwise the finding is changed to a kind that counts as a fault, but is not refilled.
 //
 // Suppose a shard of server a is stuck and loses some buckets, and then the disk of a is emptied. The buckets on server
-// b come from other scrapes, and cannot complete the histogram. The hole remains, as it does for a respelled bucket. It
-// changes only findings with IsOfUnread, whose stored scrapes came from a server that can no longer be read.
+// b come from other scrapes, and cannot complete the histogram.
 func reviseBucketsOfUnread(ctx context.Context, reader Reader, findings []compare.Finding) error {
 	var buckets []compare.Series
 	var span compare.Period

@@ -179,9 +179,10 @@ func (s *survey) readResumed(ctx context.Context, g *gapRecord, families []famil
 	return nil
 }
 
-// readRestart records whether delayed series are stored before their loss, and with the first timestamps after the gap.
-// If both are true, the series is wanted, and a restart of its server explains the timestamps that are missing in
-// between.
+// readRestart sets isStoredBeforeLoss and isStoredAfterRestart for the delayed series that a server's restart may have
+// affected. A restarted server sends no timestamps from before its start, so such a series loses more than the gap's
+// own timestamps. If it is stored both before its loss and right after the gap, no filter drops it, and the restart
+// explains what is missing in between. Nothing is set unless the gap has both sides.
 func (s *survey) readRestart(ctx context.Context, g *gapRecord, families []family) error {
 	records := slices.DeleteFunc(slices.Concat(families...), func(r *record) bool { return !g.mayBeSkippedByRestart(r) })
 	if len(records) == 0 {

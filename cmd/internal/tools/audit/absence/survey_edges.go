@@ -23,11 +23,12 @@ func doubtfulInView(l loss, absences []*compare.Absence) (doubtful []*compare.Ab
 	return doubtful
 }
 
-// isEnclosed reports whether an absence lies within p, and the stored samples before and after it do too,
-// give or take one scrape.
+// isEnclosed reports whether an absence lies within p, and its series has stored samples both before and after it, at
+// most interval outside p.
 //
-// The stored samples matter if a rule drops a series from 09:50, and both disks are emptied in a gap that starts at
-// 10:00. The servers then have nothing to send before the gap, although the series is not stored at its edge.
+// The absence alone is not enough. Suppose a rule drops a series from 09:50, and both servers' disks are emptied in a
+// gap that starts at 10:00. The servers then have no earlier samples, so the absence starts within the gap, although
+// the series is not stored at the gap's edge.
 func isEnclosed(a *compare.Absence, p compare.Period, interval int64) bool {
 	near := compare.SpanOf(compare.Within(a.Stored, p.Widen(interval)))
 	return p.Contains(a.Lacking) && near.Contains(a.Lacking)

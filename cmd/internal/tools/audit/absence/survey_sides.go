@@ -38,8 +38,9 @@ func (s *survey) sidesOf(ctx context.Context, gap compare.Period, interval int64
 	return sides, nil
 }
 
-// findSide returns the stored part of the first of the periods that has one, or nil. It moves on to the next period
-// only if another gap has cut the current one short.
+// findSide returns a side of a gap, or nil. periods are the times next to the gap in which to look, the nearest first.
+// The side is the longest stretch of a period in which the group is stored. The next period is tried only if the
+// previous one is shorter than a full side, as when another gap is near.
 func (s *survey) findSide(ctx context.Context, periods []compare.Period, interval int64) (*side, error) {
 	for _, period := range periods {
 		found, err := findPresence(ctx, s.reader, len(s.facts.Common), period)
@@ -58,8 +59,8 @@ func (s *survey) findSide(ctx context.Context, periods []compare.Period, interva
 	return nil, nil
 }
 
-// withoutRaggedEdges returns the part of p that is clear of the ragged edges of all gaps, or all of p if
-// that part is too short.
+// withoutRaggedEdges returns the first part of p that is clear of the ragged edges of all gaps, or all of p if that
+// part is too short.
 func (s *survey) withoutRaggedEdges(p compare.Period, interval int64) compare.Period {
 	var ragged []compare.Period
 	for _, gap := range s.gaps.Listed {
