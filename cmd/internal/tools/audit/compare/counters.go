@@ -82,9 +82,10 @@ func (c *comparison) withholdFalls() {
 // isStored reports whether f only wraps a stored sample, which withholdFalls mixes with the real fills.
 func (f fill) isStored() bool { return f.version == nil }
 
-// keepRising appends next to kept, the stored samples and fills of a counter so far. If the counter would decrease, it
-// withholds the scrape to blame: the earlier one if it is a standby's or next is stored, and otherwise that of next,
-// which is then not appended. A decrease stays if both samples are stored, or if the server shows it too.
+// keepRising appends next to kept, the stored samples and fills of a counter so far, unless a fill would make the
+// counter decrease. In that case it withholds a scrape. If the previous sample is a standby's fill, or next is stored,
+// it withholds and removes the previous sample, and checks again. Otherwise it withholds next. A decrease stays if both
+// samples are stored, or if the server shows it too. hasWithheld reports whether a scrape was withheld.
 func (c *comparison) keepRising(kept []fill, next fill) (_ []fill, hasWithheld bool) {
 	for len(kept) > 0 {
 		last := kept[len(kept)-1]
@@ -191,9 +192,9 @@ func (c *comparison) countersDiffer(p *plan) bool {
 	return false
 }
 
-// areFarApart reports whether other, another server's samples of the same series, seem to come from a different
-// counter. It tries up to eight of them, and at least two must lie outside the range of counter's values at about the
-// same time.
+// areFarApart reports whether two servers seem to read different counters under one name. counter and other are their
+// samples of the series. It tests up to eight samples of other, and at least two must lie outside the range of
+// counter's values at about the same time.
 func areFarApart(counter, other []Sample) bool {
 	const tries, slack = 8, 2
 	other = Within(other, SpanOf(counter))

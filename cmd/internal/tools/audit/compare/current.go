@@ -73,9 +73,10 @@ func (l *Timeline) keepGapsOf(earlier *Timeline, interval int64) {
 	}
 }
 
-// switchAtRestart moves a switchover at step i back to the restart of the former server, if that restart falls at the
-// end of a gap. The next server supplies the scrapes missed during the restart, so it has to be current from then on.
-// Otherwise the former server's alerts would be mixed with the next server's scrapes.
+// switchAtRestart moves a switchover at step i, from server former to server next, back to when former restarted. A
+// restart shows as a pause in former's scrapes shortly before step i. It counts only if nothing is stored from then
+// until step i, and next has kept scraping. The scrapes of next then fill that time, so next has to be current for it.
+// Otherwise the alerts of former would be mixed with the scrapes of next.
 func (l *Timeline) switchAtRestart(i, former, next int, interval int64) {
 	end, blur := l.timeOf(i), switchoverBlur+interval
 	for k := l.stepOf(end - 2*blur); k < i; k++ {
@@ -135,8 +136,9 @@ func sumNearby(votes [][]int, reach int) [][]int {
 	return sums
 }
 
-// serverInCharge returns the server whose samples belong in step i. That is current, unless another server is scraping
-// while current has been silent for a while, or is the unread server during a gap.
+// serverInCharge returns the server whose samples belong in step i. That is normally current. Another server that is
+// scraping takes its place if current has not scraped for about silenceMax, or if current is the unread server and the
+// step lies in a gap.
 func (s *Site) serverInCharge(l *Timeline, i, current int) int {
 	silence := int(max(silenceMax, 2*s.interval) / step)
 	isRunning := func(at []bool) bool { return slices.Contains(at[max(i-silence, 0):min(i+2, len(at))], true) }
@@ -151,8 +153,9 @@ func (s *Site) serverInCharge(l *Timeline, i, current int) int {
 	return current
 }
 
-// wasScrapedByOther reports whether another server has reached the instance of a target just before and just after t.
-// Only then was there a choice between servers, so that the stored scrape shows which one was current.
+// wasScrapedByOther reports whether a server other than server has scraped the instance of target g successfully, just
+// before and just after t. Only then could highlander choose between servers, so that a stored scrape at t shows which
+// server was current.
 func (s *Site) wasScrapedByOther(g *target, server int, t int64) bool {
 	for other := range s.servers {
 		if other == server {
@@ -191,7 +194,8 @@ func winner(votes []int, current int) int {
 	return current
 }
 
-// firstWinner returns the winner of the first step in which the votes differ, or otherwise if there is no such step.
+// firstWinner returns the server with the most votes in the first step in which the servers' votes differ. votes is
+// indexed by step and server. If all steps are ties, it returns the argument otherwise.
 func firstWinner(votes [][]int, otherwise int) int {
 	for _, ofStep := range votes {
 		if slices.Max(ofStep) > slices.Min(ofStep) {
@@ -227,8 +231,8 @@ func (s *Site) Scraped() (periods []Period) {
 }
 
 // isAuthoritative reports whether everything that a server had at t belongs in the storage, including its alerts and
-// rule results. That is true unless one of its replicas was current at t, or may have been because a switchover is
-// near.
+// rule results. That is false if one of its replicas was current at t. Outside a gap, it is also false near a
+// switchover, whose exact time is not known.
 func (s *Site) isAuthoritative(server int, t int64) bool {
 	isReplica := s.areReplica[server]
 	if current := s.CurrentAt(t); isReplica[current] {

@@ -25,17 +25,19 @@ func (v *version) delay() Delay {
 }
 
 // isJustScraped reports whether f, a sample of a delayed series, was probably scraped so recently that it is still in
-// transit. That is so if f is newer than all stored samples, and the newest stored sample is no older than the delay
-// explains. A run's period ends in the past to exclude samples in transit, but delayed ones have timestamps before that
-// end. Such a sample is neither a fault nor sent.
+// transit. Such a sample is neither a fault nor sent. A run ends its period in the past to exclude samples in transit,
+// but a delayed sample can still have a timestamp within that period. f counts as just scraped if it is newer than all
+// stored samples, and the newest stored sample is no older than the delay explains.
 func (c *comparison) isJustScraped(x *series, f *fill) bool {
 	delay, storedTo := f.version.delay(), SpanOf(x.stored).To
 	return delay.Max > 0 && f.T >= storedTo && storedTo+delay.Max+delay.Blur() > c.view.Now-ShardsApart
 }
 
-// cameWithLaterScrape reports whether a delayed sample must be judged independently of the scrape at its timestamp,
-// because a later scrape returned it. The current server may have the scrape at the timestamp and have missed the later
-// one, or this server may have started between the two.
+// cameWithLaterScrape reports whether to ignore the plan's decision on scrape when judging a delayed sample of v.
+// scrape is the first scrape at or after the sample's timestamp, or nil, but the sample really came with a later
+// scrape. So it does not matter if another server covers scrape, because that server may have missed the later one. Nor
+// does it matter if scrape is withheld at the target's edge, or does not exist, because this server may have started in
+// between.
 func (x *series) cameWithLaterScrape(v *version, scrape *choice) bool {
 	if v.delay().Max == 0 {
 		return false

@@ -83,10 +83,10 @@ func (c *comparison) samplesToSend(x *series, v *version) (samples []Sample) {
 // ShardsApart is how far the shards of a source may be from each other in sample time, in milliseconds.
 const ShardsApart = 30 * second
 
-// mayBeInTransit reports whether a missing sample may still be in a backlog. The period of a backlog starts ShardsApart
-// early, to allow for late shards. Each series is sent in order, so if a later sample is stored, its shard is not late,
-// and that allowance is removed. Otherwise the period is extended back by the series' delay, because its timestamps are
-// older than its scrapes.
+// mayBeInTransit reports whether the missing sample f may still be in a backlog, and so may arrive without a refill.
+// Each backlog period starts ShardsApart early, to allow for late shards. A series is sent in order, so if a later
+// sample of it is stored, its shard is not late, and that allowance is removed. Otherwise the period is extended back
+// by the series' delay, because its timestamps are older than its scrapes.
 func (c *comparison) mayBeInTransit(x *series, f *fill) bool {
 	hasSuccessor := SpanOf(x.stored).To > f.T
 	for _, p := range c.view.Backlog {

@@ -105,9 +105,10 @@ func (c *comparison) keepWhole(h histogram) {
 	}
 }
 
-// whyWithholdHistogram returns why a histogram would be incomplete at a scrape, or "" if it can be sent. A complete
-// scrape of an authoritative server is always sent. Any other must supply the series that are stored before or after
-// it, if there are any, because a histogram that lacks some of its buckets gives wrong quantiles.
+// whyWithholdHistogram returns why the fills of h at a scrape must not be sent, or "" if they may. A histogram that is
+// missing some buckets gives wrong quantiles. A complete scrape of an authoritative server is always sent. Any other
+// must supply all series that are stored before it, or all that are stored after it. If the view has none on one side,
+// it is enough to supply all series that no filter drops (LeftOut).
 func (c *comparison) whyWithholdHistogram(h histogram, at sampleOf) Kind {
 	var reason Kind
 	for _, x := range h {
@@ -143,9 +144,9 @@ func (c *comparison) whyWithholdHistogram(h histogram, at sampleOf) Kind {
 	return reason
 }
 
-// keptIn returns the series of the histogram that are stored in a period. Scrapes of the unread server do not count,
-// because they may have more series than are in view. It returns nil if the stored samples span too little time to show
-// the whole histogram.
+// keptIn returns the series of the histogram that are stored in p, which shows what a complete histogram consists of.
+// Samples of the unread server do not count, because its histogram may have series that are not in view. It returns nil
+// if the stored samples span too little time to show all series.
 func (h histogram) keptIn(p Period) (kept histogram) {
 	var span Period
 	for _, x := range h {

@@ -12,11 +12,12 @@ type place struct {
 	isAmongOwn bool
 }
 
-// isHole reports whether a whole interval is missing at this place. That is certain with isAmongOwn, which means that
-// the sample's neighbours are those of its own, authoritative server. Otherwise the sample needs room between its
-// neighbours, and the whole hole, including the part already filled, must be clearly longer than an interval. A change
-// of server can stretch the distance between two samples to 1.5 intervals, which is not a hole. A missing neighbour
-// counts as one interval away.
+// isHole reports whether the storage is missing a sample at this place, for a series with this interval.
+//
+// That is certain if both neighbours come from the same authoritative server as the sample (isAmongOwn). Otherwise the
+// sample needs room between its neighbours, and the whole hole, including the part already filled, must be clearly
+// longer than an interval. A change of server can stretch the distance between two samples to 1.5 intervals, which is
+// not a hole. A missing neighbour counts as one interval away.
 func (p place) isHole(interval int64) bool {
 	if p.isAmongOwn {
 		return true

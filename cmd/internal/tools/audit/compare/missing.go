@@ -63,10 +63,11 @@ func (c *comparison) findFills(x *series) {
 	}
 }
 
-// isInHole reports whether the storage is missing the interval of sample i of v. at is the sample's place. scrape is
-// the plan's decision on the scrape that returned it, or nil, and isExact is set if the sample has that scrape's
-// timestamp. A pushed sample is in a hole unless the storage has one at almost the same time. A sample of a covered
-// scrape is in a hole only if it replaces one that the unread server has lost.
+// isInHole reports whether sample i of v lies in a hole of the storage. at has the distances to its neighbours. scrape
+// is the plan's decision on the scrape that returned it, or nil, and isExact is set if the sample has that scrape's
+// timestamp. A pushed sample is in a hole unless the storage has one at almost the same time. If another server's
+// scrape takes the place of this one (isCovered), the sample is in a hole only if that server is the unread one, and
+// the series is missing from its stored scrape.
 func (c *comparison) isInHole(v *version, i int, at place, scrape *choice, isExact bool) bool {
 	if v.isPushed {
 		return min(at.before, at.after) > samePush
@@ -115,8 +116,9 @@ func (v *version) isCoveredAt(t int64) bool {
 	return scrape != nil && scrape.isCovered()
 }
 
-// replacesUnread reports whether a standby's sample replaces one that was lost from a stored scrape of a server whose
-// disk has since been emptied. Only the standby can supply the metric in that case.
+// replacesUnread reports whether sample i of v, a standby's, replaces a sample that is missing from a stored scrape of
+// the unread server. That server's disk may have been emptied, so only the standby can still supply the series. The
+// unread server's scrapes near that time must have succeeded, and the sample must lie in a hole.
 func (c *comparison) replacesUnread(v *version, i int, at place) bool {
 	if len(v.plan.scrapes[c.unread]) == 0 {
 		return false
@@ -189,9 +191,9 @@ func (c *comparison) hasFailedForOneServer(v *version, i int) bool {
 	return false
 }
 
-// scrapesWithout reports whether the other server reached the target but did not have the series, as when a standby has
-// missed a reload and still keeps a metric that the current server drops. It checks the time of sample i or, if the
-// other server never has the series, the times of all samples.
+// scrapesWithout reports whether the server other scraped the target successfully, but did not get series x. Sample i
+// of v, a standby's, is then not a loss: the standby may have missed a reload, and still keep a metric that the current
+// server drops. It checks the time of sample i or, if other never has the series, the times of all samples of v.
 func (c *comparison) scrapesWithout(x *series, v *version, i, other int) bool {
 	interval := c.intervalOf(v, i)
 	isReached := func(s Sample) bool { return v.plan.target.isReached(other, s.T, interval) }

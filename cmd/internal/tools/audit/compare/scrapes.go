@@ -158,8 +158,9 @@ func (c *comparison) whyWithholdFailure(p *plan, server int, t, interval int64) 
 	return ""
 }
 
-// bordersOwnScrape reports whether the hole around t has one of scrapes, which belong to one server, at an edge, or has
-// no edge in view. A fill from that server then adds no change of server to the stored series.
+// bordersOwnScrape reports whether the neighbour before or after a fill at t is one of scrapes, the scrapes of the
+// fill's own server. at has the distances to these neighbours. It is also true if there is no neighbour in view. Such a
+// fill adds no change of server to the stored series.
 func bordersOwnScrape(scrapes []Sample, t int64, at place) bool {
 	if at.before == never && at.after == never {
 		return true
@@ -214,8 +215,9 @@ func (c *comparison) isRenamed(p *plan, server, other int, t, interval int64) bo
 	return false
 }
 
-// isShared reports whether a server scrapes the target both before and after t. If so, it has this target in addition
-// to the one that isRenamed asks about, so neither is a renamed form of the other.
+// isShared reports whether server has scraped g both shortly before and shortly after t. isRenamed asks this about a
+// target that it has found on another server. If both servers have that target, it is a second target on the same host,
+// and not a renamed one.
 func (g *target) isShared(server int, t, interval int64) bool {
 	reach := 2 * max(interval, intervalNear(g.scrapes[server], len(g.scrapes[server])/2))
 	before, after := Period{t - reach, t}, Period{t, t + reach}
@@ -237,11 +239,12 @@ func areMostlySame(a, b map[string]bool) bool {
 // edgeScrapes is the number of scrapes by which servers may differ in learning that a target has come or gone.
 const edgeScrapes = 2
 
-// isAtEdge reports whether the other server lacks a successful scrape only because of a difference in timing.
+// isAtEdge reports whether the scrape of server at t lies at the beginning or end of a target, so that the server other
+// has no such scrape only because of a difference in timing.
 //
 // Servers see a pod's deletion at different times. If a scraped it last at 10:00:00 and b at 10:00:22, a has not missed
-// that scrape. The same holds where a target begins, fails or recovers. Such a scrape of server is withheld, because it
-// would keep the pod alive past the other server's stale marker.
+// that scrape. The same holds where a target begins, fails or recovers. Such a scrape is withheld, because it would
+// keep the pod alive past the other server's stale marker.
 func (s *Site) isAtEdge(g *target, server, other int, t, interval int64) bool {
 	own := g.scrapes[server]
 	reach := (edgeScrapes + 1) * interval

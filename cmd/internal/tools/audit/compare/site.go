@@ -111,7 +111,8 @@ func (s *Site) addStoredByOthers(ups Ups) {
 	}
 }
 
-// hasTimesOf reports whether a series has the times of the target's scrapes, and not timestamps of the exporter.
+// hasTimesOf reports whether a server's series has the timestamps of the target's scrapes, rather than timestamps that
+// the exporter sets. It checks only the first and the last sample.
 func (g *target) hasTimesOf(server int, series *Series) bool {
 	span := SpanOf(series.Samples)
 	return hasTime(g.scrapes[server], span.From) && hasTime(g.scrapes[server], span.To-1)

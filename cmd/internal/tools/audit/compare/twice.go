@@ -59,12 +59,11 @@ func (c *comparison) findBetween(x *series, v *version) (times []int64) {
 }
 
 // isOfTwoSenders reports whether a stretch of stored samples, which starts and ends with a sample of v, must come from
-// more than one server. That is so if no single server has them all, and either v has the regular times of its scrapes,
-// or some server has the second sample.
+// more than one server. It need not if a single server has them all. With a flapping alert, or an exporter that sets
+// timestamps, server a may have the times 0, 8 and 16, and b only 0 and 16. All three samples then come from a.
 //
-// With a flapping alert, or an exporter that sets timestamps, server a may have the times 0, 8 and 16, and b only 0 and
-// 16. All three samples then come from a. If no server has the middle sample, all three may come from a server whose
-// disk was emptied.
+// For such irregular timestamps, some server must also have the second sample. Otherwise the whole stretch may come
+// from a server whose disk was emptied.
 func (x *series) isOfTwoSenders(v *version, stretch []Sample) bool {
 	if x.isAllOfOneServer(stretch...) {
 		return false
@@ -101,9 +100,10 @@ func (c *comparison) areConsecutive(v *version, i int) bool {
 // isOneInterval reports whether distance is at most one interval, allowing a quarter for jitter.
 func isOneInterval(distance, interval int64) bool { return distance < 5*interval/4 }
 
-// wouldStoreIntervalTwice reports whether adding scrape i would leave another server's scrape between two consecutive
-// scrapes of this server. That can happen if servers scrape half an interval apart, so that b has room on
-// both sides of a scrape of a.
+// wouldStoreIntervalTwice reports whether adding scrape i of server would leave another server's scrape between two
+// consecutive scrapes of this server, which the next comparison would report as stored twice. That can happen if the
+// servers scrape half an interval apart. have holds the times that are stored or already chosen, and at has the
+// distances from scrape i to the nearest of them.
 func (p *plan) wouldStoreIntervalTwice(have []int64, server, i int, at place) bool {
 	scrapes, choices := p.scrapes[server], p.choices[server]
 	encloses := func(k int, toNeighbour int64) bool {
