@@ -17,7 +17,7 @@ import (
 
 // checkDestinations checks each destination. It must not be highlander itself, its clock must be right, and it must
 // accept a new and an old sample. A new sample can make a storage refuse an older backlog. So if the backlog is old,
-// only a sample of its age is sent, and if its age is unknown (mayWrite is false), none.
+// only a sample of the same age is sent. If the backlog's age is unknown (mayWrite is false), no sample is sent.
 func (d *doctor) checkDestinations(tenant string) {
 	if len(d.config.RemoteWrite) == 0 {
 		d.addFinding(api.Critical, "there is no destination: writes are rejected", "Add one under remote_write.")

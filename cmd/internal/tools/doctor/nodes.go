@@ -54,10 +54,10 @@ func (d *doctor) checkNodes() {
 	}
 }
 
-// isNoMember reports whether an unreachable address in cluster.join is known not to belong to a member of the running
-// cluster. That requires a list with more addresses than the cluster has members. The list may also use a different
-// name for a member than the cluster does, so a member that is down and absent from the list could be this address. The
-// result is false in that case.
+// isNoMember reports whether an unreachable address in cluster.join certainly does not belong to a member of the
+// running cluster. That requires cluster.join to have more addresses than the cluster has members. cluster.join may use
+// another name for a member than the cluster does. So the result is also false if some unreachable member is not listed
+// under its own address, because it could be this one.
 func (d *doctor) isNoMember(address string) bool {
 	members := d.in.Status.Cluster.Nodes
 	if len(members) == 0 || len(members) >= len(d.config.Cluster.Join) {

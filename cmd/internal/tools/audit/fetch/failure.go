@@ -17,8 +17,8 @@ type Failure struct {
 
 func (f *Failure) Unwrap() error { return f.error }
 
-// fail returns a Failure for an error of this endpoint. explained is the full message for the user. cause is the
-// original error, from which it derives a summary that contains no secrets.
+// fail returns a Failure that wraps explained, the full message for the user. cause is the original error. The
+// Failure's summary is derived from cause, and contains no secrets.
 func (c *client) fail(cause, explained error) error { return c.failAs(kindOf(cause), explained) }
 
 // failAs wraps err in a Failure whose summary is the endpoint's host followed by kind.

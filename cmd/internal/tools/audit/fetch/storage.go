@@ -157,8 +157,9 @@ type collection struct {
 	index map[uint64]int
 }
 
-// add merges in the series of one response. If two of them have the same labels, the samples of both are kept, because
-// both are stored. Samples that an earlier response already returned are skipped.
+// add merges the series of one response into the collection. The parts of a divided query may overlap, so samples that
+// an earlier response has already returned are skipped. If one response has two series with the same labels, the
+// samples of both are kept, because the storage really has both.
 func (c *collection) add(part []compare.Series) {
 	earlier := map[int]int64{} // by series, the newest time before this response
 	for _, series := range part {

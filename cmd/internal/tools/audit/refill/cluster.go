@@ -194,8 +194,9 @@ func (c *cluster) countLost(ctx context.Context) (uint64, error) {
 	return lost, err
 }
 
-// listGaps returns the cluster's gaps. For an unattended run, it marks the open gaps that highlander did not cause as
-// acknowledged. They may result from an operator's decision, so only an operator may refill them.
+// listGaps returns the cluster's gaps. For an unattended run, the result shows the open gaps that highlander did not
+// cause as acknowledged, so that the run sends nothing for them. They may result from an operator's decision, so only
+// an operator may refill them.
 func (c *cluster) listGaps(ctx context.Context) ([]api.Gap, error) {
 	var list api.GapList
 	err := call(ctx, c, client.Request{Path: api.GapsPath}, &list)

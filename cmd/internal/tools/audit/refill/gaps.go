@@ -26,9 +26,9 @@ func missingIn(gaps []api.Gap, named uint64) (periods []compare.Period) {
 	return periods
 }
 
-// closablePart returns the part of a refilled period that may be reported to the cluster as closed, which may be empty.
-// cutsGap is set if a gap extends beyond the compared period. The remainder of such a gap must stay long enough for the
-// cluster to keep listing it.
+// closablePart returns the part of a refilled period that may be reported to the cluster as closed. It may be empty. If
+// a gap extends beyond the compared period, cutsGap is set, and the rest of that gap must stay open. The cluster drops
+// a very short remainder from its list, so the result is shortened until the remainder is long enough.
 func closablePart(refilled, compared compare.Period, gaps []api.Gap) (closable compare.Period, cutsGap bool) {
 	closable = refilled
 	for i := range gaps {

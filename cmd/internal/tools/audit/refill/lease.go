@@ -11,8 +11,9 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// holdLease waits until this run alone may write old samples to the plans' groups, and keeps it so until release is
-// called. Below feature level 7 it does nothing, and isLeased stays false.
+// holdLease waits for the lease on the plans' groups, and renews it in the background until release is called. No other
+// run can write old samples to these groups in the meantime. Below feature level 7 it does nothing, and isLeased stays
+// false.
 func (c *cluster) holdLease(ctx context.Context, plans []*verify.Plan) (release func(), err error) {
 	var status api.LateStatus
 	if err := call(ctx, c, client.Request{Path: api.LatePath}, &status); err != nil || !status.HasLeases {

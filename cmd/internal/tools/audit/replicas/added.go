@@ -94,12 +94,12 @@ func (g *Group) findCopies(ctx context.Context, s *Server, p compare.Period) (co
 	return copies, err
 }
 
-// ownCopies returns the copies that were written to the storage, and matchers that exclude the others from later
-// queries. It recognizes them by the tenant label that Thanos' receivers add, or else by their lack of a replica label.
-// The matchers are nil if there is nothing to exclude.
+// ownCopies returns the copies that were really written to the storage, and matchers that exclude all others from later
+// queries, or nil if there is nothing to exclude.
 //
-// A Thanos Querier returns all tenants and, through sidecars, the servers' own databases. A comparison of the servers
-// with their own databases would show no gaps.
+// A Thanos Querier also returns other tenants and, through sidecars, the servers' own databases. Comparing the servers
+// with their own databases would show no gaps. A written copy is recognized by the tenant label that Thanos' receivers
+// add, or else by having no replica label.
 func (g *Group) ownCopies(copies []storedCopy, hasSidecars bool) ([]storedCopy, []*labels.Matcher) {
 	keep := func(is func(storedCopy) bool) []storedCopy {
 		return slices.DeleteFunc(slices.Clone(copies), func(c storedCopy) bool { return !is(c) })
@@ -132,8 +132,9 @@ func (g *Group) ownCopies(copies []storedCopy, hasSidecars bool) ([]storedCopy, 
 	return written, only
 }
 
-// thanosTenantAmong returns the tenant in which Thanos has the group's samples. That is the queried tenant, unless none
-// is named or Thanos has evidently ignored its header. Thanos has then used its default tenant.
+// thanosTenantAmong returns the Thanos tenant that has the group's samples, judging by the tenant labels of copies.
+// That is normally the queried tenant. It is Thanos' default tenant if no tenant is queried, or if the copies are in
+// the default tenant instead, and the tenant is sent in X-Scope-OrgID, which Thanos ignores by default.
 func (g *Group) thanosTenantAmong(copies []storedCopy) string {
 	has := map[string]bool{}
 	for _, c := range copies {

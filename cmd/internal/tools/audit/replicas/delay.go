@@ -63,8 +63,10 @@ func (m *delayMeter) since(t int64) compare.Period {
 	return compare.Period{From: t, To: m.group.LocatedAt + 1}
 }
 
-// measureJob measures the delays of a job's metrics. It reads the last scrape of one target, then the last scrape of
-// all targets, then the last hour, each time only for the metrics not found yet.
+// measureJob measures the delay of each metric of a job, and keeps it in m.least if no other server has shown a shorter
+// one. To read as little as possible, it tries the last scrape of one target, then the last scrape of all targets, then
+// the last hour, each time only for the metrics that it has not found yet. It skips metrics that the server itself
+// generates, that a rule drops, or that are known to have no delay.
 func (m *delayMeter) measureJob(ctx context.Context, job string) error {
 	s, ofJob := m.group.Servers[m.server], fetch.OneOf(model.JobLabel, job)
 	last, hasUp := s.lastScrapes[job]

@@ -16,10 +16,10 @@ import (
 	"github.com/highlander-io/highlander/config"
 )
 
-// chooseEntry returns the entry of a server's remote_write that leads to the storage. That is the one that
-// --remote-write names. Without that flag it is the only entry, or else the one that names a group, source or path if a
-// node is given, or the one with the storage's host if not. Entries that are paths of one another count as one. If the
-// choice is unclear, the error lists all entries.
+// chooseEntry returns the entry of a server's remote_write that leads to the storage. --remote-write selects it by its
+// name, its number or a part of its URL. Without that flag, a server's only entry is used. Among several, it looks for
+// the entry that names a highlander group, source or path if a node is given, and for the entry with the storage's host
+// otherwise. Entries that are paths of one another count as one. If the choice is unclear, the error lists all entries.
 func chooseEntry(s *fetch.Server, o *Options) (*fetch.RemoteWrite, error) {
 	entries := s.Config.RemoteWrite
 	if len(entries) == 0 {

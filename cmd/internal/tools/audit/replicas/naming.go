@@ -81,9 +81,9 @@ func (s *Server) commonLabels() labels.Labels {
 	return b.Del(model.MetricNameLabel).Del(slices.Collect(maps.Keys(s.group.added))...).Labels()
 }
 
-// groupName returns the group to which a node assigns this server. If the remote_write entry names a group or a source,
-// that decides. Otherwise the first label pair whose replica label is among the server's external labels does, by the
-// values of its group labels.
+// groupName returns the group to which a node assigns this server. If the server's remote_write entry names a group or
+// a source, the result is that group, or the default group. Otherwise the first pair in sources.labels whose replica
+// label the server sends applies, and the values of its group labels form the name.
 func (s *Server) groupName(of *sources) string {
 	if name := nameIn(s.entry, "group"); name != "" || nameIn(s.entry, "source") != "" {
 		return cmp.Or(name, of.DefaultGroup)

@@ -50,8 +50,9 @@ func (g *Group) splitSites(ctx context.Context, p compare.Period) ([]*Group, err
 	return groups, nil
 }
 
-// storedSideBySide returns the kinds of servers that have most of their series stored in p, alongside those of another
-// kind. A kind is a set of servers with the same common labels.
+// storedSideBySide finds separate sites among kinds, which are sets of servers with the same common labels. It returns
+// each kind whose series are stored in p at the same time as another kind's. That rules out replicas, of which only one
+// is stored at a time. It checks a few series of each server, and most of them must be stored.
 func (g *Group) storedSideBySide(ctx context.Context, kinds [][]*Server, p compare.Period) (sites [][]*Server, err error) {
 	samples := make([][]compare.Sample, len(kinds))
 	for i, servers := range kinds {

@@ -27,8 +27,9 @@ type Backlog struct {
 	latestAt, awaitedAt        time.Time
 }
 
-// Update reads the status. If the backlog seems to overlap p, it gives the destination a few seconds to make progress.
-// Once an earlier backlog is known to be delivered, PeriodsOf can rule out its time, so there is no need to wait.
+// Update reads the cluster's status for PeriodsOf. If the destination's backlog seems to overlap p, it polls for a few
+// seconds, because a single series with old timestamps can make a backlog look old. It stops as soon as an earlier
+// backlog is known to be delivered (b.delivered): PeriodsOf can then rule out the time before that status.
 func (b *Backlog) Update(ctx context.Context, p compare.Period) error {
 	const polls = 8
 	for range polls {
@@ -47,8 +48,10 @@ func (b *Backlog) Update(ctx context.Context, p compare.Period) error {
 	return nil
 }
 
-// observe records a status, and advances b.delivered if it can. The backlog of the awaited status has been delivered
-// once the backlog is empty, or its oldest entry arrived after that status was read. doc is then the next one to await.
+// observe records a new status, and tracks which earlier backlog is known to be delivered. b.awaited is an earlier
+// status whose backlog is being watched. That backlog has been delivered once the oldest waiting entry is newer than
+// b.awaited. b.awaited then becomes b.delivered, and doc is watched next. If doc has no backlog, doc itself counts as
+// delivered.
 func (b *Backlog) observe(doc *api.Document) {
 	b.latest = doc
 	b.latestAt = b.Now()

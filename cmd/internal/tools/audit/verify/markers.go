@@ -21,16 +21,17 @@ const (
 	pauseChecksMax = 16
 )
 
-// checkTime returns the time by which a series must have ended, whichever server's stale marker is stored. It is
-// rounded up to a multiple of sharedCheck so that series share queries, but is never after the series' next sample.
+// checkTime returns when to query the storage to learn whether the stale marker of e is stored. The storage may have a
+// replica's marker instead, up to e.Latest, so the query comes after that. The time is rounded up to a multiple of
+// sharedCheck so that series share queries, but is never after the series' next sample (e.Until).
 func checkTime(e compare.End) int64 { return min(e.Latest-e.Latest%sharedCheck+sharedCheck, e.Until) }
 
-// findLostMarkers returns the stale markers that are missing from the storage: a query after the marker
-// still returns the series.
+// findLostMarkers returns the stale markers that are missing from the storage, as fills. Raw samples do not show
+// markers, so a marker counts as missing if an instant query after it still returns the series.
 //
-// A series that pauses for one scrape has a check time of its own, just before it resumes. Nearly all such markers are
-// stored, and a few shared queries within the pauses show that. Beyond pauseChecksMax, the remaining markers are not
-// sent, and queries show the last value during the pause.
+// A series that pauses only briefly must be queried before it resumes, which may take a query of its own. A few shared
+// queries first rule out most of these pauses. Of the rest, only pauseChecksMax times are queried. The remaining
+// markers are not sent, so the storage may show the last value during those pauses.
 func findLostMarkers(ctx context.Context, storage storedReader, ends []compare.End) (lost []compare.Fill, err error) {
 	isPause := func(e compare.End) bool { return checkTime(e) == e.Until }
 	pauses := slices.DeleteFunc(slices.Clone(ends), func(e compare.End) bool { return !isPause(e) })

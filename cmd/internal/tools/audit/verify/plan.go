@@ -96,10 +96,10 @@ func SpanOf(plans []*Plan) compare.Period {
 	return span
 }
 
-// Closed returns the periods that are no longer missing according to after, a report made after Refill. Only time in
-// which a server has scraped, and for which the refill has left nothing unsent, can be closed. The periods stay at
-// least distance away from anything that is still missing, because the cluster would drop a shorter remainder from its
-// list of gaps.
+// Closed returns the periods of the plan that the storage now has, so that gaps in them can be closed. after is a
+// report made after Refill. A period counts only if a server has scraped in it, the refill has left nothing unsent, and
+// after shows nothing missing. The periods stay at least distance away from anything that is still missing, because the
+// cluster would drop a shorter remainder from its list of gaps.
 func (p *Plan) Closed(after *Report, distance int64) []compare.Period {
 	var missing []compare.Period
 	for _, part := range slices.Concat(p.unsent, after.missingPeriods(p.Tenant, p.Group)) {

@@ -86,9 +86,9 @@ func (t *tally) seen(scope Scope) proof.Group {
 	return seen
 }
 
-// splitAt splits the period into the part that the sources must have sent, given that they have sent up to sentTo, and
-// the part that they may not have. Either may be empty. A sentTo of 0 means unknown. The cut lies before sentTo by a
-// margin, and by the longest delay of the period's series.
+// splitAt splits a period of findings into the part whose samples the sources must have sent, and the later part whose
+// samples they may still send. Either may be empty. sentTo is the time of the group's newest sample; if it is 0, all
+// counts as sent. The cut lies before sentTo by a margin, and by the longest delay of the period's series.
 func (p *period) splitAt(sentTo int64) (sent, unsent []fsm.Period) {
 	cut := sentTo - p.delay - RefillMargin
 	switch {

@@ -31,9 +31,9 @@ func (w *Window) IsSmall(p compare.Period) bool {
 	return int64(series)*length/interval <= int64(slicesForAll*w.size.weight)
 }
 
-// CheckOverview checks every `up` series of the window, and a sample of the other series. Where the sample cannot
-// settle a finding, because the samples would come from a standby or the sampled series seems filtered, it compares all
-// series of that instance, for a limited number of instances.
+// CheckOverview checks every `up` series of the window and the sample of the other series, and passes the results to
+// use. A sampled series alone cannot always show whether samples are missing: they may come from a standby, or the
+// series may be filtered out. For a limited number of such instances (doubts), it compares all series instead.
 func (w *Window) CheckOverview(ctx context.Context, use UseResult) error {
 	result, err := w.judge.Decide(ctx, w.overview, w.Site, w.result)
 	if err != nil {
@@ -75,8 +75,8 @@ func doubtsOf(result compare.Result) map[string]bool {
 	return instances
 }
 
-// instancesBehindFilter returns instances for which a checked series seems to have been filtered out, up to about
-// behindFilterMax series in total. The caller compares all series of these instances.
+// instancesBehindFilter returns the instances whose series in the sample seems to have been filtered out, so that the
+// caller can compare all their series instead. Together they have at most about behindFilterMax series.
 //
 // Suppose a filter used to drop mode="idle", and that series was chosen to represent its metric. It cannot show whether
 // mode="user" was lost.
