@@ -22,7 +22,7 @@ const letterOpsMax = 64
 
 // changeDeadLetters retries or purges the selected dead letters, with one log entry for each. An empty selection means
 // all of them. A dead letter that cannot be changed at the moment is skipped, unless the operator has named it by its
-// ID. The effect counts those that were changed.
+// ID. The effect counts the changed dead letters and their samples.
 func (h *adminHandler) changeDeadLetters(ctx context.Context, a api.LetterChange) (effect api.Effect, err error) {
 	if a.Op == "replay" { // its name in release 0.1.0
 		a.Op = "retry"

@@ -46,7 +46,8 @@ func (h *adminHandler) lateRoomAt(d *fsm.Destination, id fsm.GroupID) lateRoom {
 }
 
 // whyFull returns why there is no room for late samples, or an empty string if there is room. A client can send late
-// samples again later, so they are refused long before the log or a backlog is full.
+// samples again later, so they are refused long before the log or a backlog is full. They are also refused while the
+// group's live samples are behind in a lane (isGroupApart).
 func (r lateRoom) whyFull() string {
 	switch {
 	case r.logNeeded >= r.logLimit/lateLogShare:

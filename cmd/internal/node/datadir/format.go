@@ -41,9 +41,9 @@ func CheckConverted(dir string) error {
 		"`highlander run` converts it, even while the other nodes are down", dir)
 }
 
-// checkLog reads what a start would apply, the newest snapshot and the entries after it, and returns the first error.
-// The caller checks whether that error means a newer format. For a directory of 0.1.0, it only inspects the segments,
-// because their entries cannot be read before the conversion.
+// checkLog reads the newest snapshot and the log entries after it, as a start of the node would, and returns the first
+// error. The caller checks whether that error means a newer format. For a directory of release 0.1.0, it only inspects
+// the log's segment files, because their entries cannot be read before the conversion.
 func checkLog(dir string) error {
 	log := filepath.Join(dir, "wal")
 	if legacy.Found(dir) {

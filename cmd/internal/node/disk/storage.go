@@ -223,9 +223,10 @@ func (s *Storage) isTakenByOthers(now State, usedBytes int64) bool {
 	return room+backlog < max(s.options.MinFreeBytes/4, (usedBytes-backlog)/3)
 }
 
-// countUsedBytes returns how much of the log counts against storage.max_bytes. If the destinations need at most half of
-// that limit, the log counts as at most half of it, whatever its real size. The log deletes its last entries only after
-// new ones have arrived, so it could otherwise stay full forever, for example after storage.max_bytes was lowered.
+// countUsedBytes returns how much of a log of walBytes counts against storage.max_bytes. If the destinations need at
+// most half of that limit, the result is capped at that half. The log deletes its last entries only after new ones have
+// arrived. Without the cap, a log above its limit could therefore reject writes forever, for example after
+// storage.max_bytes was lowered.
 func (s *Storage) countUsedBytes(walBytes int64) int64 {
 	if half := s.MaxBytes() / 2; walBytes > half && s.options.NeededBytes() <= uint64(half) {
 		return half
@@ -288,8 +289,8 @@ func deriveMaxBytes(share config.Share, diskBytes, freeBytes, logBytes int64) in
 	return max(DerivedBytesMin, min(int64(float64(diskBytes)*float64(share)/100), freeBytes+logBytes)>>20<<20)
 }
 
-// findReachedLimit describes the limit that is reached, or returns "" if none is. Once the disk is full, it needs a
-// little more room than the limit before writes resume, so that the result does not flap.
+// findReachedLimit describes the limit that is reached, or returns "" if none is. If a limit was reached at the last
+// check (wasFull), a little extra room is required, so that the result does not flap.
 func (s *Storage) findReachedLimit(now State, usedBytes int64, wasFull bool) string {
 	slackFree, slackMax := int64(0), int64(0)
 	if wasFull {

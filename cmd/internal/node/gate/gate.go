@@ -166,10 +166,10 @@ func (g *Gate) findRejection() error {
 	return nil
 }
 
-// checkRegistered returns an error until the first destinations are registered. The first leader of a cluster registers
-// the destinations of its file one after another. Writes are rejected until all are registered: otherwise the last one
-// would miss samples. A destination that a reload adds gets only the samples that arrive after its registration. So a
-// pending registration rejects writes only while the state has no group, that is, before the first write.
+// checkRegistered returns an error if no destination is registered, or while a new cluster is still registering them.
+// The first leader registers them one after another, and the last one would miss any samples that were accepted before
+// that. Once the state has a group, writes have begun, and a pending registration is not an error: a destination that a
+// reload adds gets only the samples that arrive after its registration.
 func (g *Gate) checkRegistered() error {
 	switch none := len(g.deps.State.Destinations()) == 0; {
 	case none && len(g.deps.Config().RemoteWrite) == 0:

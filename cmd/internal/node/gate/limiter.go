@@ -102,9 +102,10 @@ func (l *Limiter) dropStuckTenants(ctx context.Context, found Shares) {
 	l.makeRoom(ctx, lowestToKeep(l.deps.State.Destinations(), stuck))
 }
 
-// lowestToKeep returns the index up to which the log may be dropped without touching a main cursor, or a lane that is
-// merely behind. stuck has the stuck tenants of each destination. Their lanes may lose samples, and so may the lane of
-// late samples, which can be waiting for them.
+// lowestToKeep returns the index up to which the log may be dropped so that only stuck tenants lose samples. That is
+// the lowest of all main cursors and of the lanes that are merely behind. stuck has the stuck tenants of each
+// destination. The lane of late samples may be waiting for a stuck tenant, so at such a destination it may lose samples
+// too.
 func lowestToKeep(destinations []fsm.Destination, stuck map[string]map[string]bool) uint64 {
 	limit := uint64(math.MaxUint64)
 	for _, d := range destinations {
@@ -236,8 +237,10 @@ type Shares struct {
 	Groups  map[fsm.GroupID]float64
 }
 
-// findShares returns the groups and tenants that hold more than share of a log with logBytes bytes. A group above the share counts for
-// itself. What a tenant holds besides such groups counts for the tenant. If nobody else uses the log, nothing is returned.
+// findShares returns the groups and tenants whose writes to reject, because they hold more than the fraction share of a
+// log with logBytes bytes. usage has the bytes of each group. A group that exceeds the share on its own does not count
+// towards its tenant, so that the tenant's other groups can still write. The only group or tenant that uses the log is
+// never listed.
 func findShares(usage map[fsm.GroupID]uint64, logBytes, share float64) Shares {
 	found := Shares{Tenants: map[string]float64{}, Groups: map[fsm.GroupID]float64{}}
 	for id, bytes := range usage {

@@ -28,7 +28,7 @@ type Retainer struct {
 	Logger   *slog.Logger
 }
 
-// RunOnLeader keeps the retention up to date until ctx ends.
+// RunOnLeader keeps the retention up to date until ctx is done.
 func (r *Retainer) RunOnLeader(ctx context.Context) error {
 	for range loop.BusyTicks(ctx, retentionInterval, r.State.Changed) {
 		r.Update(ctx)
@@ -55,10 +55,10 @@ func (r *Retainer) Update(ctx context.Context) {
 	}
 }
 
-// nextRetention returns the command that follows the present one, and whether it differs enough to be committed. While
-// a node is missing, the room does not grow: that node may have the smallest disk. The first retention (present.From is
-// 0) is always due. After that, the room changes only by more than a sixteenth, so that small changes of the free space
-// cause no entries.
+// nextRetention returns the retention to commit, and whether it differs enough from the present one to be worth a log
+// entry. The first retention (present.From is 0) is always due. After that, MaxBytes changes only by more than a
+// sixteenth, so that small changes of the free space cause no entries. It does not grow while a node's limit is unknown
+// (isComplete is false), because that node may have the smallest disk.
 func nextRetention(present fsm.Retained, wanted fsm.Retention, isComplete bool) (next fsm.Retention, isDue bool) {
 	if present.From == 0 {
 		return wanted, true

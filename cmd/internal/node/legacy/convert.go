@@ -125,8 +125,8 @@ func (c *conversion) repairNewDir() (done bool, err error) {
 	return true, errors.Join(os.Remove(filepath.Join(c.dir, voteFile)), syncDir(c.dir))
 }
 
-// hasOldFormat reports whether the snapshots or the log are those of 0.1.0, whose commands are JSON. The first command
-// that is not a batch or a dead letter decides, because those two are binary in both formats.
+// hasOldFormat reports whether the snapshots or the log have the format of 0.1.0, whose commands are JSON. Batches and
+// dead letters are binary in both formats, so the first command of another kind decides.
 func (c *conversion) hasOldFormat() (isOld bool, err error) {
 	if snapshots, err := snapshotNames(c.dir); len(snapshots) > 0 || err != nil {
 		return true, err
@@ -147,9 +147,9 @@ func (c *conversion) hasOldFormat() (isOld bool, err error) {
 }
 
 // checkNotRevived returns an error if `cluster recover` of 0.1.0 has put the old files back into use after the
-// conversion's commit point. The old and the staged log may then each contain samples that the other does not. The
-// commit moves the file "vote" away, so the sign is a new such file while the staged log still exists. A file that
-// 0.1.0 has merely copied from raft.db (adopted) does not count.
+// conversion was committed. The old and the staged log may then each contain samples that the other does not. The
+// commit moves the file "vote" away, so this has happened if that file exists again while the staged log is still
+// there. The file does not count if 0.1.0 has merely copied it from raft.db (adopted).
 func (c *conversion) checkNotRevived() error {
 	if _, adopted, err := readVote(c.dir); err != nil || adopted || !exists(c.staging, logDir) {
 		return nil //nolint:nilerr // the file is missing, as it should be

@@ -153,8 +153,8 @@ func translateJSON[Old, New any](fields []byte, convert func(*Old) *New) ([]byte
 	return fsm.Encode(convert(&old))
 }
 
-// convertReason maps a switchover reason of 0.1.0 to today's. "lag" has replaced "coverage"; both give way to a
-// promotion in the same way.
+// convertReason maps a switchover reason of 0.1.0 to today's. Only "coverage" has changed. It becomes "lag", which the
+// state treats in the same way if an operator has promoted a source.
 func convertReason(reason string) string {
 	if reason == "coverage" {
 		return fsm.ReasonLag

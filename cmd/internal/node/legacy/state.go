@@ -104,8 +104,9 @@ func convertMark(s *scanner, e *encoder) {
 	e.ints(time)
 }
 
-// convertRefusal converts the index of a batch that was not accepted. A duplicate stays in the list, though its entry
-// is no batch any more: readers of the log skip it either way.
+// convertRefusal converts one element of the snapshot's list of batches that were not accepted, which readers of the
+// log skip. The new format keeps only the index. A duplicate stays in the list although its entry is no longer a batch,
+// which does no harm.
 func convertRefusal(s *scanner, e *encoder) {
 	e.uints(s.uint())
 	s.uint() // the verdict

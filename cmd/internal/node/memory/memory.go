@@ -57,8 +57,9 @@ func Current() Budget {
 	return Budget{Own: debug.SetMemoryLimit(-1), Shared: machineMemory()}
 }
 
-// Follow sets the garbage collector's limit, and keeps it up to date until stop is called. The variable GOMEMLIMIT
-// takes precedence. AUTOMEMLIMIT is another ratio than nine tenths, or "off".
+// Follow sets the garbage collector's limit from the memory limit of the cgroup, and keeps it up to date until stop is
+// called. It uses nine tenths of that limit, unless the variable AUTOMEMLIMIT has another ratio or is "off". The
+// variable GOMEMLIMIT takes precedence.
 func Follow(logger *slog.Logger) (stop func()) {
 	f := &follower{root: os.DirFS("/"), goBytes: goBytes, setLimit: debug.SetMemoryLimit, logger: logger}
 	var err error

@@ -31,10 +31,11 @@ func (p pairing) isUsual() bool {
 	return p.together >= handoverMax || p.together > 0 && p.together >= p.alone
 }
 
-// isMissed reports whether a silent source should be reported. survivor is a source that still sends, or nil. A source
-// is reported only if it was a usual member of its group, and only for a limited time that grows with how long it was
-// one. So a pod that was replaced under a new name does not remain a problem. How long it sent alongside another source
-// is taken from the times of their requests, and from an estimate based on the replicated counters.
+// isMissed reports whether a silent source should be reported. survivor is a source that still sends, or nil. A pod
+// that was replaced under a new name must not remain a problem. So a source is reported only if it usually sent
+// alongside another source (isUsual), and only for a time that grows with how long it did. That duration comes from the
+// times of their requests, or from the replicated counters if they show a longer one. Without a survivor, the source's
+// own time of sending counts.
 func (l *Observation) isMissed(g *api.GroupStatus, silent, survivor *api.SourceStatus) bool {
 	if silent.LastRequestAt.IsZero() {
 		return l.isMissedSinceRestart(g, silent, survivor)
@@ -101,9 +102,10 @@ func observedPairing(g *api.GroupStatus, s *api.SourceStatus) (longest pairing) 
 	return longest
 }
 
-// countedPairing estimates a pairing from the replicated counters, which survive a restart, and from the group's
-// current rate. isKnown is false below feature level 5, or before the rate is known. A source's time as a standby is
-// the time that both were sending; it is its number of standby samples divided by the rate.
+// countedPairing estimates how long silent and survivor sent together, and how long the group had only one source
+// before. It uses the replicated counters, which survive a restart, and converts samples to time at the group's current
+// rate. A source is a standby only while another one sends, so its time as a standby is the time together. isKnown is
+// false below feature level 5, or before the rate is known.
 func (l *Observation) countedPairing(g *api.GroupStatus, silent, survivor *api.SourceStatus) (p pairing, isKnown bool) {
 	if g.AcceptedPerSecond <= 0 || g.Standby.Requests > 0 && g.StandbySamples.Sent == 0 {
 		return p, false

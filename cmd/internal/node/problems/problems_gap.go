@@ -31,7 +31,7 @@ func (l *Observation) problemGaps(subjectOf func(*api.Gap) string) map[string][]
 }
 
 // describeGaps returns one problem for the given gaps. who starts the sentence, for example "Group prod has". The
-// details are those of the last gap. flags select these gaps in the suggested `gap acknowledge` command.
+// details describe the last gap. flags select these gaps in the suggested `gap acknowledge` command.
 func (l *Observation) describeGaps(subject, who string, gaps []api.Gap, flags string) api.Problem {
 	last := &gaps[len(gaps)-1]
 	p := api.Problem{
@@ -97,10 +97,11 @@ func findDestinationGap(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// silentGroups returns the problems of the groups that have stopped sending. found has the problems derived from the
-// arrival times of requests. If the list of gaps records a silence, the list takes precedence, because it survives a
-// change of leader and the arrival times do not. A recorded silence is reported only while its gap is open and less
-// than a day old (IsNews). Gaps.Since is zero if the cluster keeps no list of gaps.
+// silentGroups returns the problems of the groups that have stopped sending. found has the problems that the arrival
+// times of requests suggest. Those times can be lost at a change of leader, so an ongoing gap in the replicated list
+// (lasting) takes precedence: a group with such a gap is reported while the gap is open and less than a day old
+// (IsNews), and not afterwards. A group without one is reported only if it was expected to keep sending. Gaps.Since is
+// zero if the cluster keeps no list of gaps.
 func (l *Observation) silentGroups(found []api.Problem) (silent []api.Problem) {
 	if l.Gaps.Since.IsZero() {
 		return found

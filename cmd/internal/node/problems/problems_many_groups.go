@@ -19,8 +19,9 @@ const (
 	subjectWithoutStandby = "groups without a standby"
 )
 
-// StandsFor reports whether p is a combined problem of many groups that also applies to g. The combined problem names
-// only a few groups, so this is derived from how many of g's sources are sending.
+// StandsFor reports whether g is one of the groups of p, if p combines many groups that are silent or have no standby.
+// Such a problem names only a few of its groups, so the answer comes from how many of g's sources are sending: none, or
+// one of several.
 func StandsFor(p *api.Problem, g *api.GroupStatus, now time.Time) bool {
 	if p.Kind != api.KindWithoutStandby {
 		return false

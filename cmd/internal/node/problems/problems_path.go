@@ -106,9 +106,10 @@ func reportPathIgnored(l *Observation, item ingest.Ignored, report func(api.Prob
 	})
 }
 
-// doubleSendingAdvice returns the action for scrapes that arrive several times under one source name. A single server
-// causes this if it has a queue for each node. While its queues are in step, their requests are identical and are
-// stored once. That no longer holds after a node was down.
+// doubleSendingAdvice returns the action for scrapes that arrive several times under one source name. Either several
+// servers share the name, or one server has a remote_write entry for each node without path names. The requests of such
+// entries are identical and are stored once, until the entries get out of step, as after a node was down. In a cluster,
+// the advice lists the URL with a path name for each node.
 func (l *Observation) doubleSendingAdvice(group fsm.GroupID, source string) string {
 	const ofServers = "If they are different servers, they need different names. " + namingAdvice
 	if len(l.Members) < 2 {

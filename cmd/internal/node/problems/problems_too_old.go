@@ -15,10 +15,10 @@ import (
 // unheld is the pseudo-reason under which DropCounts tracks fsm.Destination.Unheld.
 const unheld = "unheld"
 
-// findSamplesTooOld finds destinations that refuse samples as too old. The log holds such samples for a replay, and
-// they are lost when that hold ends. It reports one problem for each destination: samples are held, and some may be
-// lost already; held samples were lost (isLosing); or samples were dropped without a hold, because of sample_age_limit
-// or a feature level below 2.
+// findSamplesTooOld reports one problem for each destination that refuses samples as too old. The log holds such
+// samples for a replay, and they are lost if the hold ends first (isLosing). The cases are, in order: samples are held,
+// and some may be lost already; the held samples are lost; or samples were dropped without being held, because of
+// sample_age_limit or because the feature level is below 2.
 func findSamplesTooOld(l *Observation, report func(api.Problem)) {
 	for _, d := range l.Destinations {
 		dropped, isDropping := l.describeDrops(d.Name, egress.DroppedTooOld)

@@ -71,7 +71,7 @@ func findVerifyOverdue(l *Observation, report func(api.Problem)) {
 }
 
 // findGapGivenUp reports one problem for all gaps that the cluster has stopped trying to refill. They now need an
-// operator. The details are those of the last such gap.
+// operator. The details describe the last such gap.
 func findGapGivenUp(l *Observation, report func(api.Problem)) {
 	gaps := slices.DeleteFunc(slices.Clone(l.Gaps.Gaps), func(g api.Gap) bool { return !g.IsGivenUp() })
 	if len(gaps) == 0 {

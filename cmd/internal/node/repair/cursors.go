@@ -41,8 +41,9 @@ func (c *cursor) isHeld(index uint64) bool {
 	return slices.ContainsFunc(c.old.Holds, func(h fsm.Hold) bool { return span{h.From, h.To}.has(index) })
 }
 
-// takeHeld returns how many of a batch's samples count as refused for their age, and subtracts them from their hold. It
-// is unknown which samples were refused, so they are attributed to the first batches of the hold.
+// takeHeld returns how many samples of the batch at this index of the old log count as refused for their age, and
+// subtracts them from the count of their hold. A hold records only how many samples were refused, and not which, so
+// they are attributed to its first batches.
 func (c *cursor) takeHeld(index, samples uint64) uint64 {
 	for i := range c.old.Holds {
 		if h := &c.old.Holds[i]; (span{h.From, h.To}).has(index) && h.Samples > 0 {

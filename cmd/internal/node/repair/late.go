@@ -10,8 +10,8 @@ import (
 // destination that has not received them.
 
 // keepLate saves an entry of the old log for writeLate if it is an undelivered late batch. It saves one copy for each
-// destination that the batch is meant for and that had not passed it. known is the last index up to which the old state
-// is reliable.
+// destination that the batch is meant for and that had not passed it. A destination without a lane for late batches had
+// received all of them up to known, the last index at which the old state is exact.
 func (b *builder) keepLate(index uint64, entry []byte) {
 	if kind, err := fsm.PeekKind(entry); err != nil || kind != fsm.KindLateBatch {
 		return

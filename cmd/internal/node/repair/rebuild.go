@@ -198,10 +198,10 @@ func (b *builder) switchOver(group fsm.GroupID, to string, at int64) {
 	b.require(&fsm.Switchover{Group: group, FromEpoch: epoch, To: to, Reason: reason, Time: at})
 }
 
-// passBatch adds the batch that was just written to the cursor's pending move, if the destination had passed that batch
-// in the old log. index is the batch's index in the old log. A batch that the main cursor had passed but its lane had
-// not (isOwed) is deferred to that lane again. The samples of any other batch count as held, as dead letters or as
-// delivered, so that the new counters add up.
+// passBatch restores a destination's progress for the batch that was just written. index is the batch's index in the
+// old log. If the destination's main cursor had passed it there, the batch is added to the pending move, c.next. If its
+// lane had not passed it yet (isOwed), the move defers it to that lane again. Otherwise its samples count as held, as
+// dead letters or as delivered, so that the new counters add up.
 func (b *builder) passBatch(c *cursor, index uint64, batch *fsm.Batch) {
 	if index > c.old.Cursor {
 		return

@@ -125,9 +125,9 @@ func isUndamaged(dir string, id cluster.Identity, old *survey) bool {
 		cluster.CheckVote(dir, id, old.lastTerm) == nil
 }
 
-// completeSettings supplies a feature level and a retention if they were lost. Without them, the new log would release
-// the batches that the old log kept for a replay. A level of 0 after a lost entry may mean that the entry raised it, so
-// level 2 is assumed unless the configuration forbids it.
+// completeSettings supplies a feature level and a retention if their entries were lost. Without them, the new log would
+// delete the batches that the old log kept for a replay. A retention needs level 2. So if the level is 0 and a lost
+// entry may have raised it, level 2 is assumed unless the configuration forbids that.
 func (o *Options) completeSettings(old *survey) {
 	if !old.isExact && old.level == 0 && o.Config.Cluster.MaxFeatureLevel != 1 {
 		old.level = fsm.Level2

@@ -13,8 +13,9 @@ import (
 // Ingest and egress start from scratch with each leadership. This file combines their status with what the cluster knew
 // before: the replicated history, and the previous leader's view.
 
-// deliveryStatus returns the state of delivery to each destination. Egress starts from scratch under each leader, so an
-// outage or a state that began earlier is taken, with its start time, from the replicated history and the last view.
+// deliveryStatus returns the state of delivery to each destination. Egress starts from scratch under each leader. So if
+// an outage or another state began under an earlier leader, its start time is taken from the replicated history of
+// outages, or from the last view.
 func (r *Reporter) deliveryStatus() []egress.Status {
 	list, view := r.deps.Egress.Status(), r.view.Load()
 	for i := range list {
@@ -70,9 +71,9 @@ type missedScrapes struct {
 	own   uint64 // the part of total that the present table of this node has counted
 }
 
-// with returns the count plus the scrapes that this leader's table of the group's series has found missing since the
-// last view. Each table counts from 0, whereas the total continues across tables and leaders. m.own is the table's
-// count that the total already includes.
+// with returns m plus the missed scrapes that this leader's table has counted since the last view. Each table counts
+// from 0, whereas m.total continues across tables and leaders. So only the table's increase over m.own, its count at
+// the last view, is added.
 func (m missedScrapes) with(table *ingest.FillStatus) missedScrapes {
 	if table.MissedScrapes < m.own { // it is a new table
 		m.own = 0
@@ -96,10 +97,10 @@ func (v *leaderView) recordCounted(tables []ingest.FillStatus) {
 	}
 }
 
-// newestSampleOf returns the time of a source's newest sample. Until this leader has decoded a standby's samples,
-// ingest knows only its newest stored sample. In that case the time inherited from the previous leader is used if it is
-// more recent. seen is the time that ingest knows, in Unix milliseconds. It comes from decoded samples if the source is
-// current, or if it is newer than what the state has stored.
+// newestSampleOf returns the time of a source's newest sample. seen is that time according to this leader's ingest, in
+// Unix milliseconds, and inherited is that time according to the previous leader. Until this leader has decoded a
+// request of a standby, seen is only the standby's newest stored sample, which may be very old. In that case the later
+// of the two times is used.
 func newestSampleOf(group *fsm.Group, source string, seen int64, inherited time.Time) time.Time {
 	newest, stored := timeOf(seen), group.FindSource(source)
 	isDecoded := source == group.Current || stored == nil || seen > stored.Newest

@@ -69,8 +69,9 @@ func hasLeftPaths(name string, sources []api.SourceStatus) bool {
 	})
 }
 
-// markSilentPaths marks a path as silent if its last request is too old. Otherwise the path of a dead server would stay
-// current, as in the replicated state, and a new leader would wait before it counts a path as silent.
+// markSilentPaths marks each path whose last request is too old as silent, and returns servers. Without this, the path
+// of a dead server would be shown as in use, because it stays current in the replicated state. A new leader would also
+// show a silent path as ready until it had watched the path for long enough.
 func markSilentPaths(servers []api.SourceStatus, now time.Time) []api.SourceStatus {
 	for i := range servers {
 		for k, path := range servers[i].Paths {
@@ -118,7 +119,8 @@ func (v *leaderView) addServer(group fsm.GroupID, server *api.SourceStatus) {
 	}
 }
 
-// serverSince returns when the current server became current, ignoring switchovers between its own paths.
+// serverSince returns when the group's current server took over from another server. g.Since is the time of the last
+// switchover, which may only have been between two paths of the same server.
 func serverSince(g *fsm.Group) time.Time {
 	if takeover := g.Takeover(); takeover.Epoch != g.Epoch && takeover.At > 0 {
 		return timeOf(min(takeover.At, g.Since))

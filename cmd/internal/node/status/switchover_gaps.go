@@ -24,9 +24,10 @@ func addGapsToSwitchovers(groups []api.GroupStatus, gaps []fsm.GapRecord) {
 	}
 }
 
-// addGap attaches a gap to a switchover if the two adjoin, and if a part of the gap that is still missing is the
-// longest so far. The choice of a group's first source (From is empty) gets no gap. BoundaryAt is where the old
-// source's samples end.
+// addGap attaches a gap to a switchover if the two adjoin, so that the status shows what was lost at that switchover.
+// They adjoin if the gap begins before the switchover, and reaches to about where the old source's samples end
+// (BoundaryAt). Of several gaps, the one with the longest missing period is kept. The choice of a group's first source
+// (From is empty) gets no gap.
 func addGap(s *api.Switchover, gap *fsm.GapRecord) {
 	// After an outage, the old source may send a few more scrapes before it is replaced.
 	from := s.BoundaryAt.UnixMilli() - fsm.GapThreshold(gap.Interval)

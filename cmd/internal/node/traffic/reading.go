@@ -102,8 +102,9 @@ func (m *Meter) read(now time.Time, progress func(float64)) *reading {
 	return r
 }
 
-// addEarlierSeries records the series of the previous period, and reports whether it found all of them. A series that
-// it missed would wrongly count as new. That is also the case if the log does not reach back two periods.
+// addEarlierSeries adds the series of the previous period to the series set, and reports whether it found all of them.
+// It has not if the pass could read only a part of its entries, or if the log does not reach back two periods. The
+// counts of new series are then unusable, because a series that it missed would count as new.
 func (c *counter) addEarlierSeries(p *pass) (isWhole bool) {
 	if p.entries > uint64(p.entriesMax) {
 		return false

@@ -60,8 +60,9 @@ func (m *Meter) await(ctx context.Context, wantsFresh bool) (r *reading, progres
 	return s.last, 1
 }
 
-// isRecent reports whether the last reading can be reused. It can for keepFor, and unless wantsFresh is set, until the
-// rest after an expensive reading is over. An empty reading is never reused. s.mu must be held.
+// isRecent reports whether the last reading can be reused. Any reading can be reused for keepFor. Unless wantsFresh is
+// set, it can also be reused for s.rest, which is longer if the reading took long to make. An empty reading is never
+// reused. s.mu must be held.
 func (s *readings) isRecent(wantsFresh bool) bool {
 	if s.last == nil || s.last.total.samples == 0 {
 		return false

@@ -154,10 +154,11 @@ func (s *storageFacts) isRefilled(g *api.Gap) bool {
 	return 2*refilled > missing
 }
 
-// begin returns the record for a run that is starting. The run may send samples only if MayResume is set, because
-// samples from a finished run or a manual refill may be stored even though no query returns them. So it is never set
-// once the storage has confirmed all samples of a run (HasSentAll). Until then, it is set if an unfinished run is being
-// resumed, or if no refill has covered the gap yet. The first run on an inherited gap continues from its parent.
+// begin returns the record for a refill run that is starting. The run may send samples only if the result has MayResume
+// set. Samples that were sent earlier may be stored even though no query returns them, and must not be sent twice. So
+// MayResume is never set once the storage has confirmed all samples of a run (HasSentAll). Until then, it is set if an
+// unfinished run is being resumed, or if no refill has covered the gap yet. The first run on an inherited gap takes
+// both flags from the original gap.
 func (s *storageFacts) begin(g *api.Gap, record fsm.GapAttempts) fsm.GapAttempts {
 	if record.Reason == "" {
 		record.MayResume, record.HasSentAll = s.progressOfParent(g)
@@ -182,9 +183,9 @@ func (s *storageFacts) progressOfParent(g *api.Gap) (mayResume, hasSentAll bool)
 	return mayResume, hasSentAll
 }
 
-// end returns the record updated with the outcome of a run. MayResume lets the next run send although the gap already
-// counts as refilled. So it is cleared if the gap does not count as refilled, in which case the next run may send
-// anyway. The failure message can be stored only from feature level 8 on.
+// end returns the record updated with the outcome of a run. MayResume lets the next run finish sending a gap that
+// already counts as refilled (isRefilled). If the gap does not count as refilled yet, the flag is cleared, and begin
+// decides again at the next run. The failure message can be stored only from feature level 8 on.
 func (s *storageFacts) end(g *api.Gap, record fsm.GapAttempts, attempt api.Attempt) fsm.GapAttempts {
 	if isAttempt(attempt.Reason) {
 		record.Count++

@@ -53,7 +53,8 @@ func (w *worker) refillIfDue(ctx context.Context, id uint64) error {
 }
 
 // refill runs the refill command for g, and records its start and its outcome. past is the record of the earlier runs.
-// A run that may not send ends with RefillNotShown if it finds missing samples.
+// If the last run had to wait, a run that may not send comes first. It ends with RefillNotShown if the wait is over and
+// samples are missing, and only then does the real run start.
 func (w *worker) refill(ctx context.Context, g *api.Gap, past fsm.GapAttempts) error {
 	// A run that may send samples must be recorded in the replicated state first. To avoid that while a gap is waiting,
 	// first use a run that cannot send to check whether the gap still has to wait.

@@ -110,7 +110,7 @@ func (r *Recorder) takeSent(name string, counter map[string]uint64) uint64 {
 	return now - before
 }
 
-// Update looks at the destinations once. It commits the beginning and the end of an outage at once, and sent bytes
+// Update looks at the destinations once. It commits the beginning and the end of an outage immediately, and sent bytes
 // after bytesInterval.
 func (r *Recorder) Update(ctx context.Context) {
 	counter, now, records := readSentBytes(r.deps.Metrics), r.deps.Now(), map[string]*record{}

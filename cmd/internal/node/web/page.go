@@ -266,10 +266,10 @@ func lastSwitchover(g *api.GroupStatus) string {
 	return g.Switchovers[last].At.UTC().Format("15:04") + " " + switchoverText(g, last)
 }
 
-// switchoverText describes the switchover with index k, for example "b → a: silence, no gap". A gap is measured only
-// when the new source's first samples arrive, so a gap of 0 without a backfill does not mean that there was no gap.
-// reached is how far the new source's samples got before the next switchover, and BoundaryAt is where the old source's
-// samples end.
+// switchoverText describes switchover k of a group and what it has lost, for example "b → a: silence, no gap". The
+// distance between the two sources' samples is measured only when the new source's first samples arrive. So a distance
+// of 0 without a backfill means "not measured", rather than "no gap". In that case the text depends on whether the new
+// source's samples (reached) ever got past the end of the old source's (BoundaryAt).
 func switchoverText(g *api.GroupStatus, k int) string {
 	c, reached, interval := &g.Switchovers[k], g.NewestSampleAt, 0.0
 	if k+1 < len(g.Switchovers) {
