@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
@@ -25,7 +26,13 @@ type fillBatch struct {
 	origin commit.Origin
 	raw    []byte   // remote write 1.0, whose series can simply follow each other
 	bodies [][]byte // remote write 2.0, each with its own symbols
+	scan   wire.Request
 }
+
+// unusedBatches keeps the buffers of proposed batches, unless they had more than reusedBytesMax of fills.
+var unusedBatches = sync.Pool{New: func() any { return new(fillBatch) }}
+
+const reusedBytesMax = 4 << 20
 
 // of returns the batch for an origin, creating it if necessary. A log entry has a single source, protocol and set of
 // flags, so fills that differ in these cannot share one.
@@ -33,8 +40,10 @@ func (bs *fillBatches) of(origin commit.Origin) *fillBatch {
 	if i := slices.IndexFunc(bs.list, func(b *fillBatch) bool { return b.origin == origin }); i >= 0 {
 		return bs.list[i]
 	}
-	bs.list = append(bs.list, &fillBatch{origin: origin})
-	return bs.list[len(bs.list)-1]
+	b := unusedBatches.Get().(*fillBatch)
+	b.origin, b.raw, b.bodies = origin, b.raw[:0], nil
+	bs.list = append(bs.list, b)
+	return b
 }
 
 // add copies the listed samples from a scanned body into the batch for origin. Their Series field is an index into that
@@ -99,7 +108,8 @@ func (b *fillBatch) parts() (parts []wire.Part, err error) {
 			b.raw, err = wire.Decompress(nil, merged, math.MaxInt32)
 		}
 	}
-	scan := wire.Request{MaxStored: wire.Unbounded}
+	scan := &b.scan
+	scan.MaxStored = wire.Unbounded
 	if err == nil {
 		err = scan.Scan(b.raw, b.origin.Protocol, wire.Labels{})
 	}
@@ -113,7 +123,7 @@ func (b *fillBatch) parts() (parts []wire.Part, err error) {
 }
 
 // propose proposes all collected fills, without waiting for the commit. After an error, some of them may have been
-// proposed.
+// proposed. bs must not be used afterwards.
 func (bs *fillBatches) propose(log *commit.Log) (proposed commit.Batches, err error) {
 	for _, b := range bs.list {
 		parts, err := b.parts()
@@ -121,6 +131,9 @@ func (bs *fillBatches) propose(log *commit.Log) (proposed commit.Batches, err er
 			return proposed, err
 		}
 		proposed = append(proposed, log.ProposeExcerpt(b.origin, parts)...)
+		if cap(b.raw) <= reusedBytesMax {
+			unusedBatches.Put(b)
+		}
 	}
 	return proposed, nil
 }

@@ -13,14 +13,14 @@ import (
 
 // Two servers divide their series among shards differently. With 50 shards on each, the fills before one request of the
 // current source come from hundreds of buffered requests, and each buffered request supplies fills for hundreds of the
-// current source's requests. Keeping them decoded would take gigabytes. So a request that is decoded repeatedly is cut
-// into small compressed slices, and a fill decodes only its slice.
+// current source's requests. Keeping them decoded would take gigabytes. So a request that supplies a few fills is cut
+// into small compressed slices, and a later fill decodes only its slice.
 
 const (
 	seriesPerSlice = 16
-	// decodesMax is how many times a request is decoded for fills before it is sliced, if the cache has room. Slicing
-	// costs about as much as two decodes.
-	decodesMax = 2
+	// A request is not sliced while it supplies at least 1/wholeShare of its series at once, because decoding the whole
+	// request is then cheaper. For one sample per series, that can happen at most wholeShare times.
+	wholeShare = 4
 	// cacheShare is the size of the caches of all groups, as a divisor of Options.FillBytes.
 	cacheShare = 2
 )
@@ -37,7 +37,6 @@ type fillCache struct {
 
 // slicedRequest has the series of a request that have samples.
 type slicedRequest struct {
-	decodes  int
 	protocol wire.Protocol
 	series   []int32 // their indices in the request
 	data     []byte  // the slices, each a stored body; nil if the request is not sliced
@@ -56,26 +55,20 @@ func (c *fillCache) find(key fill.Holder) *slicedRequest {
 	return nil
 }
 
-// recordDecode counts a decode of a request, and slices the request if it has been decoded often enough and there is
-// room. It must be called before any sample is dropped from scan. Later fills from a sliced request decode only the few
-// series around them. limit is the size in bytes that the caches of all groups may reach.
-func (c *fillCache) recordDecode(key fill.Holder, scan *wire.Request, limit int64) {
+// add slices a request that was decoded for a number of fills, if these are only a small part of it and there is room.
+// It must be called before any sample is dropped from scan. limit is the size in bytes that the caches of all groups
+// may reach. If slicing fails, it is not tried again.
+func (c *fillCache) add(key fill.Holder, scan *wire.Request, fills int, limit int64) {
+	if c.requests[key] != nil || fills*wholeShare >= len(scan.Series) || c.used.Load() >= limit {
+		return
+	}
 	if c.requests == nil {
 		c.requests = map[fill.Holder]*slicedRequest{}
 	}
-	r := c.requests[key]
-	if r == nil {
-		r = &slicedRequest{protocol: scan.Protocol}
-		c.requests[key] = r
-	}
-	r.decodes++
-	if r.decodes < decodesMax || c.used.Load() >= limit {
-		return
-	}
+	r := &slicedRequest{protocol: scan.Protocol}
+	c.requests[key] = r
 	if isSliced := r.slice(scan); isSliced {
 		c.used.Add(r.bytes())
-	} else {
-		r.decodes = math.MinInt32 // so that slicing is not tried again
 	}
 }
 
@@ -146,6 +139,9 @@ func (c *fillCache) decodeSlice(r *slicedRequest, slice int) (err error) {
 		return err
 	}
 	c.scan.MaxStored = wire.Unbounded
+	if r.protocol == wire.V1 {
+		return c.scan.Index(c.raw) // the series were validated before they were sliced
+	}
 	return c.scan.Scan(c.raw, r.protocol, wire.Labels{})
 }
 

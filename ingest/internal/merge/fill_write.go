@@ -132,7 +132,7 @@ func (f *tables) collect(g *groupTable, batches *fillBatches, list []fill.Fill) 
 	}
 	defer rq.Release()
 	f.deps.Metrics.FillDecodes.Inc()
-	g.cache.recordDecode(first.Holder, &rq.Scan.Request, f.deps.Options().FillBytes/cacheShare)
+	g.cache.add(first.Holder, &rq.Scan.Request, len(list), f.deps.Options().FillBytes/cacheShare)
 	return add(&rq.Scan.Request, list)
 }
 

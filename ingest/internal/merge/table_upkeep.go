@@ -17,7 +17,7 @@ const (
 	patienceMax    = time.Minute
 	// After a pass over the held samples, the next one waits releasePauseFactor times as long as the pass took, and at
 	// most releasePauseMax.
-	releasePauseFactor = 20
+	releasePauseFactor = 40
 	releasePauseMax    = 10 * time.Second
 	// filledLinger is how long a table with fills outlives the last standby. A stuck shard of the current source may
 	// still send the samples that the fills have replaced.
