@@ -60,8 +60,9 @@ func (g *group) presumedRound() time.Duration {
 	return cmp.Or(time.Duration(watch.Interval)*time.Millisecond, slowestRound)
 }
 
-// hasBusySource reports whether some source has sent for a minute with hardly a pause. The group then need not be
-// presumed to scrape slowly. The minute may also have been learned from the time of earlier leaders (learnedSending).
+// hasBusySource reports whether some source has sent for a minute with hardly a pause, possibly under earlier leaders
+// (learnedSending). Otherwise a group with an unknown scrape interval may scrape only every few minutes, and the leader
+// must wait that long before it replaces a silent source.
 func (g *group) hasBusySource() bool {
 	for _, s := range g.sources {
 		p := &s.pace

@@ -66,8 +66,9 @@ func (e *Elector) switchBefore(ctx context.Context, rq *decode.Request, change f
 	return cmp.Or(e.awaitSwitchover(ctx, p), commit.ErrCurrentChanged)
 }
 
-// awaitStandby returns the error that makes the sender retry the request later. It returns nil if the sender might drop
-// the request instead; late batches then close the gap.
+// awaitStandby holds back a request of the current source that begins after a gap, so that a standby with the missing
+// samples can take over first. It returns the error that makes the sender retry later. It returns nil if the sender
+// might drop the request instead; the standby's samples are then stored afterwards, out of order.
 func (e *Elector) awaitStandby(rq *decode.Request) error {
 	if e.deps.Tracker.MayGiveUp(rq.Source.Group, rq.Source.Name) {
 		return nil

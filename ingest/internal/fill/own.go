@@ -138,7 +138,7 @@ func (a *admission) holdOwn(r *row, sc *scrape, s *inspected) bool {
 	return a.insertHeld(r, held{time: s.Time, request: a.ownRequest(s.series), series: uint32(s.series), kind: s.Kind})
 }
 
-// freeOwn frees the requests of which no sample is held any more.
+// freeOwn frees the copies of the current source's requests whose postponed samples have all been written or dropped.
 func (t *Table) freeOwn() {
 	if len(t.own.requests) == 0 {
 		return

@@ -123,7 +123,7 @@ func (f *filler) use(ctx context.Context, result compare.Result) error {
 }
 
 // recordUnsent counts the samples that are not sent, by reason. It adds the periods that keep a gap open to the plan,
-// so that they are not closed. Missing samples are sent, and so are not among those. The caller must hold mu.
+// so that they are not closed. Findings of the kind Missing are sent, and so keep no gap open. The caller must hold mu.
 func (f *filler) recordUnsent(findings []compare.Finding) {
 	for _, finding := range findings {
 		f.done.NotSent.add(finding)
