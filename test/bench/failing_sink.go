@@ -26,12 +26,12 @@ type failingCounts struct {
 	delivered, fills int
 	unscraped        int // no server has scraped them
 	disordered       int // not newer than the sample before
-	doubled          int // too close to the sample before
+	doubled          int // too close to the sample before, as the first scrape after a switchover can be
 	holes            int // a server has a scrape that fits between the sample and the one before
 }
 
 func (c failingCounts) String() string {
-	return fmt.Sprintf("%d samples with %d fills; %d holes, %d doubled, %d out of order, %d false",
+	return fmt.Sprintf("%d samples, %d of them from the second server; %d holes, %d doubled, %d out of order, %d false",
 		c.delivered, c.fills, c.holes, c.doubled, c.disordered, c.unscraped)
 }
 

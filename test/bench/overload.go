@@ -73,8 +73,9 @@ func runFailingSite(s *harness.Stage, program string, site failingSite) (micros 
 	}
 	micros = (cpuSeconds(s, processes) - began) * 1e6 / float64(counts.delivered-before.delivered)
 	late := time.Since(site.start.Add(time.Duration(site.rounds) * site.interval)).Round(time.Second)
-	fmt.Printf("  %-5s %2.0f %% fail: %.2f µs per sample, %d MiB; %v behind, with %.0f %% of the series complete\n        %v\n",
-		program, 100*site.failing, micros, peakRSS(s, processes)>>20, late, 100*float64(complete)/float64(site.series-site.targets()), counts)
+	fmt.Printf("  %-5s %2.0f %% fail: %.2f µs per sample, %d MiB; %v behind, with %.0f %% of the series complete\n        %v\n        %s\n",
+		program, 100*site.failing, micros, peakRSS(s, processes)>>20, late, 100*float64(complete)/float64(site.series-site.targets()), counts,
+		describeStandbyUse(system{cluster: cluster}))
 	if counts.unscraped > 0 {
 		s.Fatalf("%s has delivered samples that no server has scraped", program)
 	}
