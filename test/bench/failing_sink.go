@@ -2,9 +2,7 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"math"
-	"net/http"
 	"sync"
 
 	"github.com/highlander-io/highlander/fsm/wire"
@@ -15,8 +13,6 @@ type failingSink struct {
 	site failingSite
 
 	mu        sync.Mutex
-	scan      wire.Request
-	raw       []byte
 	newest    []int64 // by series
 	mayRepeat bool    // of the present request
 	failingCounts
@@ -35,32 +31,12 @@ func (c failingCounts) String() string {
 		c.delivered, c.fills, c.holes, c.doubled, c.disordered, c.unscraped)
 }
 
-func (k *failingSink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	body, err := io.ReadAll(r.Body)
-	if err == nil {
-		err = k.store(body)
-	}
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	w.WriteHeader(http.StatusNoContent)
-}
-
-func (k *failingSink) store(body []byte) (err error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.raw, err = wire.Decompress(k.raw, body, 1<<30); err != nil {
-		return err
-	}
-	if err = k.scan.Index(k.raw); err != nil {
-		return err
-	}
+func (k *failingSink) store(scan *wire.Request) {
 	// To learn what a storage does with a repeated sample, highlander sends one again in a request of its own.
-	k.mayRepeat = len(k.scan.Series) == 1
+	k.mayRepeat = len(scan.Series) == 1
 	var readings []wire.Reading
-	for i := range k.scan.Series {
-		readings = k.scan.AppendReadings(readings[:0], i)
+	for i := range scan.Series {
+		readings = scan.AppendReadings(readings[:0], i)
 		for _, s := range readings {
 			k.delivered++
 			if s.Value > 1 {
@@ -68,7 +44,6 @@ func (k *failingSink) store(body []byte) (err error) {
 			}
 		}
 	}
-	return nil
 }
 
 func (k *failingSink) check(series int, s wire.Reading) {

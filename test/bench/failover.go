@@ -80,7 +80,7 @@ func (c failoverCosts) compare(old failoverCosts) {
 // failOver runs a large and a small pair through both faults. An empty program is the binary under test.
 func failOver(s *harness.Stage, program string, site largeSite) (costs failoverCosts) {
 	sink := &largeSink{site: site, newest: make([]int64, site.series)}
-	cluster := startWithDefaults(s, program, sink)
+	cluster := startWithDefaults(s, program, sinkHandler(&sink.mu, sink.store))
 	site.start = time.Now()
 
 	var servers sync.WaitGroup

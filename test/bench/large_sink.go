@@ -1,8 +1,6 @@
 package main
 
 import (
-	"io"
-	"net/http"
 	"sync"
 	"time"
 
@@ -15,46 +13,23 @@ type largeSink struct {
 	site largeSite
 
 	mu      sync.Mutex
-	scan    wire.Request
-	raw     []byte
 	newest  []int64 // by series
 	holes   int
 	heardAt time.Time
 	silence time.Duration
 }
 
-func (k *largeSink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	body, err := io.ReadAll(r.Body)
-	if err == nil {
-		err = k.store(body)
-	}
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	w.WriteHeader(http.StatusNoContent)
-}
-
-func (k *largeSink) store(body []byte) (err error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.raw, err = wire.Decompress(k.raw, body, 1<<30); err != nil {
-		return err
-	}
-	if err = k.scan.Index(k.raw); err != nil {
-		return err
-	}
+func (k *largeSink) store(scan *wire.Request) {
 	var readings []wire.Reading
 	now := time.Now()
-	for i := range k.scan.Series {
-		readings = k.scan.AppendReadings(readings[:0], i)
+	for i := range scan.Series {
+		readings = scan.AppendReadings(readings[:0], i)
 		for _, s := range readings {
 			if s.Value > 1 { // otherwise it is of the small pair
 				k.storeSample(int(s.Value/valueStep), s.Time, now)
 			}
 		}
 	}
-	return nil
 }
 
 func (k *largeSink) storeSample(series int, at int64, now time.Time) {

@@ -45,7 +45,7 @@ func measureOverload(s *harness.Stage, o options) {
 // may have failures until the storage has the last round, or until that is five rounds late.
 func runFailingSite(s *harness.Stage, program string, site failingSite) (micros float64) {
 	k := &failingSink{newest: make([]int64, site.series)}
-	storage := httptest.NewServer(k)
+	storage := httptest.NewServer(sinkHandler(&k.mu, k.store))
 	s.Cleanup(storage.Close)
 	cluster := harness.NewCluster(s, 3, harness.Map{"name": "sink", "url": storage.URL})
 	if program == lastRelease {
