@@ -6,6 +6,13 @@ var mutations = slices.Concat(ofCurrentSource, ofFills, ofSwitchovers, ofState, 
 
 var ofFills = []mutation{
 	{
+		name:     "a rebuilt table forgets its replicas",
+		file:     "ingest/internal/merge/table_build.go",
+		old:      "g.table.InheritReplicas(g.inherited)",
+		new:      "g.table.InheritReplicas(nil)",
+		caughtBy: in("ingest", "ReplicaWithoutACommonTargetStaysOneAfterAFailedWrite"),
+	},
+	{
 		name:     "a healthy pair gets fills",
 		file:     "ingest/holes/distance.go",
 		old:      "return distance > interval+interval/2",
