@@ -29,7 +29,7 @@ func (e *Egress) CheckAccess(ctx context.Context, name, tenant string) (isDenied
 		return true, err
 	}
 	defer c.Close()
-	answer := c.Send(ctx, client.Request{Tenant: tenant, Protocol: wire.V1, Body: wire.Compress(nil, nil)})
+	answer := c.Send(ctx, emptyRequest(tenant))
 	if answer.Status == http.StatusUnsupportedMediaType && t.Protocol == wire.V2 {
 		body, err := (&writev2.Request{Symbols: []string{""}}).Marshal()
 		if err != nil {

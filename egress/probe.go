@@ -35,7 +35,7 @@ func sendProbe(
 ) (client.Answer, error) {
 	answer := client.Answer{Outcome: client.WrongProtocol}
 	if at.IsZero() {
-		answer = c.Send(ctx, client.Request{Tenant: tenant, Protocol: wire.V1, Body: wire.Compress(nil, nil)})
+		answer = c.Send(ctx, emptyRequest(tenant))
 	}
 	for protocol := newest; answer.Outcome == client.WrongProtocol && protocol >= wire.V1; protocol-- { // a delivery also changes to 1.0
 		body, err := probeBody(protocol, at.UnixMilli())
