@@ -214,3 +214,30 @@ func TestContainerThatIsFirstMeasuredAtTheTimeOfAScrape(t *testing.T) {
 		k.expectContainers(since)
 	})
 }
+
+func TestKubeletIsDeletedWhileOnlyTheStandbyReachesIt(t *testing.T) {
+	t.Parallel()
+	runWithOffsets(t, "", func(c *cluster) {
+		k := c.newKubelet()
+		since := c.now()
+		k.failFor(40*time.Second, k.a)
+		deleted := c.now().UnixMilli()
+		nothing := func(int64) map[string]int64 { return nil }
+		otherOfA := c.newEndpoint(k.a.server, "other", 10*time.Second, nothing)
+		otherOfB := c.newEndpoint(k.b.server, "other", 10*time.Second, nothing)
+		c.scrapeEndpoints(20*time.Second, otherOfA, otherOfB)
+		k.a.end()
+		k.b.end()
+		c.scrapeEndpoints(2*time.Minute, otherOfA, otherOfB)
+
+		k.expectContainers(since)
+		k.containers = nil
+		k.expectContainers(since)
+		for _, up := range c.loggedSamples()["up/kubelet"] {
+			// No later scrape of b can contradict a's last failure.
+			if up.value == 0 && up.time < deleted-10_000 {
+				c.Fatalf("up is 0:\n%s", k.tell("up/kubelet", up.time))
+			}
+		}
+	})
+}

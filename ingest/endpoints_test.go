@@ -73,6 +73,13 @@ func (e *endpoint) scrapeOnce() {
 	}
 }
 
+// end writes the stale markers of a target that has left discovery. They have the time of its first omitted scrape.
+func (e *endpoint) end() {
+	for _, metric := range append(e.live, "up", "scrape_samples_post_metric_relabeling") {
+		e.add(metric, e.next.UnixMilli(), math.Float64frombits(value.StaleNaN))
+	}
+}
+
 // scrapeEndpoints lets time pass. Each server runs on its own, so that it continues while the other one's request waits.
 func (c *cluster) scrapeEndpoints(d time.Duration, endpoints ...*endpoint) {
 	byServer := map[*scraper][]*endpoint{}
