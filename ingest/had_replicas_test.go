@@ -132,19 +132,31 @@ func TestSlowTargetsWithOneAddressAtASwitchover(t *testing.T) {
 // Both servers are cut off, and a restarts. By the time b sends its backlog, the log no longer has the end of the gap.
 func TestVeryLateBacklogStopsAtTheEndOfTheGap(t *testing.T) {
 	t.Parallel()
-	runSenders(t, "", func(s senders) {
-		a, b := s.newLink("a", "pod", 0), s.newLink("b", "pod", -time.Second)
-		s.runLinks(2*time.Minute, a, b)
-		a.speed, b.speed = 0, 0
-		s.runLinks(3*time.Minute, a, b)
-		a.speed, a.backlog = 8, nil
-		s.runLinks(17*time.Minute, a, b)
-		b.speed = 64
-		s.runLinks(5*time.Minute, a, b)
-		missing, doubled := s.countRounds("pod")
-		expect.Equal(s, "missing scrapes", missing, 0)
-		expect.Equal(s, "doubled scrapes", doubled, 0)
-	})
+	for name, story := range map[string]struct {
+		offset  time.Duration
+		doubled int64
+	}{
+		"a is heard last": {offset: -time.Second},
+		// b becomes current when the outage begins, and that switchover stores its last scrape, a second after a's.
+		"b is heard last": {offset: time.Second, doubled: 1},
+	} {
+		runSenders(t, name, func(s senders) {
+			a, b := s.newLink("a", "pod", 0), s.newLink("b", "pod", story.offset)
+			s.runLinks(2*time.Minute, a, b)
+			a.speed, b.speed = 0, 0
+			s.runLinks(3*time.Minute, a, b)
+			_, doubled := s.countRounds("pod")
+			expect.Equal(s, "doubled scrapes before the gap", doubled, story.doubled)
+
+			a.speed, a.backlog = 8, nil
+			s.runLinks(17*time.Minute, a, b)
+			b.speed = 64
+			s.runLinks(5*time.Minute, a, b)
+			missing, doubled := s.countRounds("pod")
+			expect.Equal(s, "missing scrapes", missing, 0)
+			expect.Equal(s, "doubled scrapes", doubled, story.doubled)
+		})
+	}
 }
 
 // A single server's pod gets a new name. Then another site joins the group, with the same instance and another label.
