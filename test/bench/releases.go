@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/highlander-io/highlander/test/harness"
@@ -14,16 +15,18 @@ const (
 	lastReleaseCommit = harness.Release180
 )
 
-// measurePairAgainstRelease compares the CPU time for a healthy pair with that of the last release.
+// measurePairAgainstRelease compares the CPU time for a healthy pair with that of the last release. Both run at the
+// same time, because the speed of a shared machine drifts by more than the difference.
 func measurePairAgainstRelease(s *harness.Stage, o options) {
 	programs := []string{"", harness.ReleaseBinary(s, lastReleaseCommit)} // the first is the binary under test
 	for _, byLabels := range []bool{false, true} {
 		cores := make([][]float64, len(programs))
-		for round := range o.rounds {
-			for turn := range programs {
-				i := (round + turn) % len(programs) // no program is always the first of its round
-				cores[i] = append(cores[i], coresForPair(s, programs[i], byLabels))
+		for range o.rounds {
+			var both sync.WaitGroup
+			for i, program := range programs {
+				both.Go(func() { cores[i] = append(cores[i], coresForPair(s, program, byLabels)) })
 			}
+			both.Wait()
 		}
 		fmt.Printf("a pair at 2 × 100,000 samples/s, named by labels: %t: %.3f cores\n", byLabels, cores[0])
 		fmt.Printf("  CPU against %s: %s, aim 1.05\n", lastRelease, describeRatios(cores[0], cores[1]))
