@@ -8,26 +8,42 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-// a dies after its path in use has sent one of two buckets. Its spare path has sent both.
+// a dies after its path in use has sent a part of a scrape. Its spare path has sent more.
 func TestSparePathCompletesTheLastScrapeAtAFailover(t *testing.T) {
 	t.Parallel()
-	runSenders(t, "", func(s senders) {
-		metrics := []string{"up", "fast_bucket", "slow_bucket"}
-		var last time.Time
-		for round := range 40 {
-			if round <= 30 {
-				last = s.now()
-				scrape := scrapeOf(last, "t", metrics...)
-				s.send(byPath(a1), scrape[:3-round/30]...)
-				s.send(byPath(a2), scrape...)
+	metrics := []string{"up", "work_total", "fast_bucket", "slow_bucket"}
+	// The figures say how many of these metrics the last scrape has.
+	for name, story := range map[string]struct{ inUse, spare, stored int }{
+		"the other bucket":   {inUse: 3, spare: 4, stored: 4},
+		"both buckets":       {inUse: 1, spare: 4, stored: 4},
+		"one of two buckets": {inUse: 1, spare: 3, stored: 2},
+	} {
+		runSenders(t, name, func(s senders) {
+			var last time.Time
+			for round := range 40 {
+				scrape := scrapeOf(s.now(), "t", metrics...)
+				switch {
+				case round < 30:
+					s.send(byPath(a1), scrape...)
+					s.send(byPath(a2), scrape...)
+				case round == 30:
+					last = s.now()
+					s.send(byPath(a1), scrape[:story.inUse]...)
+					s.send(byPath(a2), scrape[:story.spare]...)
+				}
+				pass(2 * time.Second)
+				s.send(named("b"), scrapeOf(s.now(), "t", metrics...)...)
+				pass(3 * time.Second)
 			}
-			pass(2 * time.Second)
-			s.send(named("b"), scrapeOf(s.now(), "t", metrics...)...)
-			pass(3 * time.Second)
-		}
-		s.expectSwitchovers(1)
-		expect.Equal(s, "reason", s.lastSwitchover().Reason, fsm.ReasonSilence)
-		expect.Equal(s, "copies of the missing bucket", s.copiesOf("slow_bucket/t", last)[0], 1)
-		s.expectScrapesInOrder("slow_bucket/t", len(s.loggedSamples()["fast_bucket/t"]))
-	})
+			s.expectSwitchovers(1)
+			expect.Equal(s, "reason", s.lastSwitchover().Reason, fsm.ReasonSilence)
+			for _, metric := range metrics[:story.stored] {
+				expect.Equal(s, "copies of "+metric, s.copiesOf(metric+"/t", last)[0], 1)
+			}
+			for _, metric := range metrics[story.stored:] {
+				expect.Equal(s, "copies of "+metric, s.copiesOf(metric+"/t", last)[0], 0)
+			}
+			s.expectScrapesInOrder("slow_bucket/t", len(s.loggedSamples()["fast_bucket/t"]))
+		})
+	}
 }

@@ -25,24 +25,31 @@ func (m *Merger) drainSparePaths(ctx context.Context, s *switchover) {
 	if s.change.Reason != fsm.ReasonSilence || s.isOfUnrelated() || !m.tables.isFilling(id) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, drainTimeMax)
+	reading, cancel := context.WithTimeout(ctx, drainTimeMax)
 	defer cancel()
+	var rest fill.Rest
+	since := s.state.Boundary - m.tables.patience(id).Milliseconds()
 	g, _ := m.deps.State.Group(id)
+	hasSparePath := false
 	for _, name := range g.SourcesNamed(fsm.ServerOf(s.change.From)) {
 		if name != s.change.From {
-			m.drainPath(ctx, standby.Source{Group: id, Name: name}, s.state.Boundary-m.tables.patience(id).Milliseconds())
+			hasSparePath = true
+			m.drainPath(reading, standby.Source{Group: id, Name: name}, since, &rest)
 		}
+	}
+	if hasSparePath {
+		lateView{m.tables}.Inspect(ctx, id, func(t *fill.Table) { t.HoldRest(&rest, s.change.From) })
 	}
 }
 
-// drainPath reads a path's buffered requests from the newest backwards, until one has only samples before since.
-func (m *Merger) drainPath(ctx context.Context, path standby.Source, since int64) {
+// drainPath reads a path's buffered requests into rest, newest first, until one has only samples before since.
+func (m *Merger) drainPath(ctx context.Context, path standby.Source, since int64, rest *fill.Rest) {
 	it := m.deps.Standbys.Before(path, math.MaxInt64)
 	for isOld := false; it != nil && !isOld && ctx.Err() == nil; it = m.deps.Standbys.Before(path, it.Arrived) {
 		err := m.deps.Unlogged.Read(path, it, func(rq *decode.Request) error {
 			isOld = rq.Scan.Counts.Samples() > 0 && rq.Scan.Counts.MaxTime < since
 			body := m.tables.bodyOf(rq)
-			lateView{m.tables}.Inspect(ctx, path.Group, func(t *fill.Table) { t.HoldRest(body, path.Name, it) })
+			lateView{m.tables}.Inspect(ctx, path.Group, func(t *fill.Table) { t.CollectRest(rest, body, path.Name, it) })
 			return nil
 		})
 		if err != nil { // there is no memory, and the backfill is more urgent
