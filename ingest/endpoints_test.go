@@ -208,3 +208,24 @@ func TestEndpointInTheMiddleOfAnotherOnesInterval(t *testing.T) {
 		c.expectOnlySamplesOf(a[0].server, "api")
 	})
 }
+
+// A distance of 3 s could also be the offset between two endpoints, but here it is the interval.
+func TestFastTargetThatTheStandbyDiscoversFirstIsFilled(t *testing.T) {
+	t.Parallel()
+	const interval = 3 * time.Second
+	expose := func(now int64) map[string]int64 { return map[string]int64{"work_total": now} }
+	for lead := 2; lead <= 4; lead++ {
+		runFills(t, fmt.Sprint(lead, " scrapes"), 1, func(c *cluster) {
+			a, b := c.newScraper("a", interval, 2, 1), c.newScraper("b", interval, 2, 1)
+			all := []*endpoint{c.newEndpoint(a, "old", interval, expose), c.newEndpoint(b, "old", interval, expose)}
+			c.scrapeEndpoints(10*time.Second, all[0])
+			c.scrapeEndpoints(time.Minute, all...)
+			ofA, ofB := c.newEndpoint(a, "new", interval, expose), c.newEndpoint(b, "new", interval, expose)
+			first := ofB.next
+			ofA.next = first.Add(time.Duration(lead)*interval - time.Second)
+			c.scrapeEndpoints(time.Minute, append(all, ofA, ofB)...)
+			expect.Equal(c, "first stored scrape", c.loggedSamples()["work_total/new"][0].time, first.UnixMilli())
+			expect.Equal(c, "longest distance", c.longestDistance("work_total/new"), interval)
+		})
+	}
+}

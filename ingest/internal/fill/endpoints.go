@@ -23,6 +23,9 @@ func (g *target) sharesUp() bool { return g.step.slowest != 0 }
 // skipFlag is the row's flag for that sequence of samples: skipsInLog or skipsOnStandby.
 func (t *Table) recordDistance(r *row, skipFlag rowFlags, previous moment, at int64) {
 	g := t.targetOf(r)
+	if !g.step.isConfirmed() && !r.has(isUp|isReport|isTargetInfo) {
+		g.step.ofSeries = int32(min(at-previous.time, stepMax))
+	}
 	if interval := g.step.measured(); at-previous.time <= interval+interval/8 {
 		r.flags &^= skipFlag
 		return
@@ -65,8 +68,10 @@ func (g *target) hasOtherRhythm(skipped *scrape, from, until int64) bool {
 }
 
 // mayBeOffset reports whether a new target's interval is so short that it may be the offset between two endpoints.
+// It is not an offset if an exposed series has the same interval.
 func (s step) mayBeOffset() bool {
-	return !s.isConfirmed() && s.usual != 0 && s.measured() < offsetMax
+	isShort := s.usual != 0 && s.measured() < offsetMax
+	return !s.isConfirmed() && isShort && !isAbout(s.ofSeries, int32(s.measured()))
 }
 
 // isEvidenceOfEndpoint reports whether another endpoint is a likely reason why a series is missing from the scrape

@@ -20,6 +20,8 @@ type step struct {
 	other int32
 	// slowest is the interval of the slowest endpoint if several share the target's `up`, or 0; see endpoints.go.
 	slowest int32
+	// ofSeries is the last distance between two samples of an exposed series before the interval was confirmed, or 0.
+	ofSeries int32
 	// isThinned means that a healthy source leaves out single scrapes; see federation.go.
 	isThinned bool
 	// seemsSlow means that the target has been known for over a minute before any source scraped it twice.
