@@ -152,7 +152,8 @@ func (c *comparing) sortTarget(g *target) {
 	if standbyHas && ofStandby.isUp() {
 		c.standbyScrapes = true
 	}
-	if standbyHas && g.bucketsDifferAt > max(never, c.horizon-stepMax) {
+	// Before a shared `up` is recognized, one endpoint's scrapes seem to lack the buckets of the other.
+	if standbyHas && !g.sharesUp() && g.bucketsDifferAt > max(never, c.horizon-stepMax) {
 		c.BucketsDiffer = true
 	}
 	switch {
