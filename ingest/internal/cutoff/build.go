@@ -79,6 +79,9 @@ func (b *Builder) TakeTable(t *fill.Table, from uint64) {
 		if !s.IsScraped && b.mayBeCopied(s.Source) {
 			n |= fingerprintOf(s.Value)
 		}
+		if s.IsFill {
+			s.UpInterval *= fillLag
+		}
 		b.cutoffs.targets.addInterval(s.Hash, s.UpInterval)
 		series.raise(s.Hash, n)
 		highest = max(highest, s.Time)

@@ -45,6 +45,9 @@ const (
 	usualDistanceMax = holes.PresumedInterval * 3 / 2
 	// slowestInterval is assumed for a target of which the log has only one scrape.
 	slowestInterval = 5 * holes.PresumedInterval
+	// fillLag is how many intervals a target that is being filled can be behind the others, because fills are written
+	// only once the current source is overdue.
+	fillLag = 3
 )
 
 // distanceMaxOf returns how far a target's last `up` can be behind another target's, if both are still being scraped.
