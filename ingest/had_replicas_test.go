@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -127,6 +128,34 @@ func TestSlowTargetsWithOneAddressAtASwitchover(t *testing.T) {
 			expect.Equal(s, "longest distance", s.longestDistance("metric_one/switch").Round(time.Second), 5*time.Minute)
 		}, func(o *ingest.Options) { o.Policy.Fill = isFill })
 	}
+}
+
+// A kubelet's paths are scraped once a minute. a loses one of them, and is replaced while that path's fills are behind.
+func TestFilledTargetThatSharesItsAddressAtASwitchover(t *testing.T) {
+	t.Parallel()
+	runSenders(t, "", func(s senders) {
+		var loops sync.WaitGroup
+		scrape := func(source, path string, offset, interval, lasts time.Duration) {
+			start := s.now()
+			loops.Go(func() {
+				for at := start.Add(offset); at.Before(start.Add(lasts)); at = at.Add(interval) {
+					time.Sleep(at.Sub(s.now()))
+					list := scrapeOf(at, "node", "metric_"+path, "up")
+					for i := range list {
+						list[i].Labels = append(list[i].Labels, prompb.Label{Name: "metrics_path", Value: path})
+					}
+					s.leading().post(bodyV1(s, list...), named(source)...)
+				}
+			})
+		}
+		scrape("a", "slis", 0, 5*time.Second, 15*time.Minute)
+		scrape("b", "slis", 2*time.Second, 5*time.Second, 15*time.Minute)
+		scrape("a", "probes", 41*time.Second, time.Minute, 8*time.Minute)
+		scrape("b", "probes", 24*time.Second, time.Minute, 15*time.Minute)
+		loops.Wait()
+		expect.Equal(s, "reason", s.lastSwitchover().Reason, fsm.ReasonPartial)
+		expect.Equal(s, "longest distance", s.longestDistance("metric_probes/node"), time.Minute)
+	})
 }
 
 // Both servers are cut off, and a restarts. By the time b sends its backlog, the log no longer has the end of the gap.
