@@ -229,3 +229,26 @@ func TestFastTargetThatTheStandbyDiscoversFirstIsFilled(t *testing.T) {
 		})
 	}
 }
+
+// Until the shared `up` is recognized, a's scrapes of the fast endpoint seem to lack the buckets of the slow one.
+func TestEndpointsThatShareUpDoNotDelayASwitchover(t *testing.T) {
+	t.Parallel()
+	runFills(t, "", 1, func(c *cluster) {
+		a, b := c.newAPIServer("a", 4), c.newAPIServer("b", 4)
+		all := slices.Concat(a, b)
+		for i, ms := range []time.Duration{61_068, 36_334, 37_287, 38_515} {
+			all[i].next = c.now().Add(ms * time.Millisecond)
+		}
+		expose := func(now int64) map[string]int64 {
+			return map[string]int64{"a_bucket": now, "b_bucket": now, "c_bucket": now, "d_bucket": now, "e_bucket": now}
+		}
+		a[0].expose, b[0].expose = expose, expose
+		lacked := c.newEndpoint(a[0].server, "node", 5*time.Second, expose)
+		all = append(all, lacked, c.newEndpoint(b[0].server, "node", 5*time.Second, expose))
+		c.scrapeEndpoints(10*time.Second, lacked)
+		c.scrapeEndpoints(2*time.Minute, all...)
+		lacked.fails = true
+		c.scrapeEndpoints(2*time.Minute, all...)
+		c.current("g", "b")
+	})
+}
