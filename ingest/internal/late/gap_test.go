@@ -109,6 +109,11 @@ func TestWhatClosesAGap(t *testing.T) {
 			[]run{runOf("up", 159, 1)}, []run{upOfStandby}, "up[113 123 133 143 153]",
 		},
 		{
+			"a series begins in the gap, and its target resumes late",
+			[]run{runOf("up", 100, 1), runOf("up", 161, 1), runOf("new", 161, 1)},
+			[]run{upOfStandby, runOf("new", 133, 1, 1, 1, 1)}, "up[113 123 133 143 153] new[133 143 153]",
+		},
+		{
 			"a part of a scrape is in the log",
 			slices.Concat(up, edges("m", 0, 0), []run{runOf("m", 110, 0)}),
 			[]run{upOfStandby, runOf("m", 103, 0, 0, 0, 0, 0)}, "up[113 123 133 143] m[123 133 143]",

@@ -145,11 +145,12 @@ func (s *series) hasRoomAt(at int64, gap *fsm.GapRecord) bool {
 // resumesAt returns the earliest time at which the series may have resumed after the gap.
 //
 // If a standby sends its backlog 17 minutes late, the log begins long after the gap, and the storage already has the
-// samples before s.after. So s.after counts only if the log also has the sample before it, or if no earlier sample fits
-// after the gap's end.
+// samples before s.after. So s.after counts only if the log also has the series or its target before the gap, or if no
+// earlier sample fits after the gap's end.
 func (s *series) resumesAt(gap *fsm.GapRecord, interval int64) int64 {
 	jitter := interval / 50
-	if s.before.exists() || s.after.time-gap.To < interval-jitter {
+	logSpansGap := s.before.exists() || s.target != nil && s.target.lastLogged != 0
+	if logSpansGap || s.after.time-gap.To < interval-jitter {
 		return s.after.time
 	}
 	return gap.To
