@@ -14,8 +14,10 @@ import (
 )
 
 // listedGaps returns the states of the cluster's final gaps: "closed open".
-func (r *rig) listedGaps() string {
-	_, text, err := r.Nodes[0].Get("/api/v1/gaps")
+func (r *rig) listedGaps() string { return r.gapsListedBy(r.Nodes[0]) }
+
+func (r *rig) gapsListedBy(node *harness.Node) string {
+	_, text, err := node.Get("/api/v1/gaps")
 	expect.NoError(r.t, err)
 	var list struct {
 		Gaps []struct {
@@ -42,12 +44,15 @@ func (r *rig) deliverWithListedGap() {
 	})
 }
 
+// waitGapListed waits until every node lists one open gap. Followers apply the gap's entry later than the leader.
 func (r *rig) waitGapListed() {
 	r.t.Helper()
-	expect.EventuallyWithin(r.t, 2*time.Minute, "the gap in the cluster's list", func() error {
-		states := r.listedGaps()
-		return expect.ErrorUnless(states == "open", "the gaps are %q", states)
-	})
+	for _, node := range r.Nodes {
+		expect.EventuallyWithin(r.t, 2*time.Minute, "the gap in the list of "+node.ID, func() error {
+			states := r.gapsListedBy(node)
+			return expect.ErrorUnless(states == "open", "the gaps are %q", states)
+		})
+	}
 }
 
 func TestGapOfAnOutageIsClosedByRefill(t *testing.T) {
