@@ -177,7 +177,9 @@ func TestEveryMetricOfEveryJobIsChecked(t *testing.T) {
 		s.addTarget(fmt.Sprint("job-", n%12), fmt.Sprint("host-", n))
 	}
 	s.add("up", "large", "large", one)
-	for n := range 12_000 {
+	// verify checks every series of a site with up to two million samples. The 140 compared scrapes must exceed that.
+	const seriesPerMetric = 5000
+	for n := range 3 * seriesPerMetric {
 		s.add(fmt.Sprint("state_", n%3), "large", "large", one, "object", fmt.Sprint(n))
 	}
 	s.fillServers(always, always)
@@ -191,7 +193,7 @@ func TestEveryMetricOfEveryJobIsChecked(t *testing.T) {
 	expect.Equal(t, "the exit status", expect.Value(refill.WaitExit(5*time.Minute)), 0)
 	expectOutput(t, s.run("verify", until...), 0, "every metric of every job, but not every series")
 	s.waitCount("work_total", 12*5*scrapes)
-	expect.Equal(t, "the samples of one metric", s.valueAt("sum(count_over_time(state_1[1h]))", 150), fmt.Sprint(4000*140))
+	expect.Equal(t, "the samples of one metric", s.valueAt("sum(count_over_time(state_1[1h]))", 150), fmt.Sprint(seriesPerMetric*140))
 }
 
 func TestMatchSaysWhatElseIsSent(t *testing.T) {
