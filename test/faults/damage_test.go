@@ -216,6 +216,7 @@ func namesPlace(text string) bool {
 func TestDamagedStandbyBufferEndsTheNode(t *testing.T) {
 	r := newRig(t)
 	a, b := r.Set("sources", "failover_timeout", "10m").Start().Pair()
+	r.waitForBothSources(time.Now().UnixMilli(), b.Series)
 	a.Stop()
 	r.WaitAnswered(requestsInTwoSeconds, b)
 	leader := r.Leader()
