@@ -102,7 +102,7 @@ func (s *compactSupport) recordPlain(a Answer) {
 	s.isAdvertised = supportsCompact(a)
 	if !s.isAdvertised {
 		s.on = false
-		s.whyOff = "the destination is not a highlander newer than 1.8.0, or a proxy removes its X-Highlander header"
+		s.whyOff = "the destination is not highlander 1.9.0 or later, or a proxy removes its X-Highlander header"
 	}
 }
 

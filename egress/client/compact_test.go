@@ -146,7 +146,7 @@ func TestCompactIsUsedOnlyIfAllowedAndAdvertised(t *testing.T) {
 		synctest.Wait()
 		c.isOld = true
 		for range 3 {
-			c.deliver("snappy", "newer than 1.8.0")
+			c.deliver("snappy", "1.9.0 or later")
 			time.Sleep(time.Hour)
 		}
 		expect.Equal(c, "compact requests", c.encodings[compact.ContentEncoding], 0)

@@ -11,8 +11,8 @@ import (
 
 // The release with which all scenarios compare this build.
 const (
-	lastRelease       = "1.8.0"
-	lastReleaseCommit = harness.Release180
+	lastRelease       = "1.9.0"
+	lastReleaseCommit = harness.Release190
 )
 
 // measurePairAgainstRelease compares the CPU time for a healthy pair with that of the last release. Both run at the

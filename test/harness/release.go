@@ -24,6 +24,7 @@ const (
 	Release160 = "1fcc131"
 	Release170 = "5adaeb0"
 	Release180 = "9daa1db"
+	Release190 = "4abcba1"
 )
 
 // Releases lists the commits of all releases, oldest first.

@@ -55,7 +55,7 @@ func TestCompactLinkLosesNothingThroughFaultsAndAnUpgrade(t *testing.T) {
 	}
 
 	waitDelivery("auto")
-	expectStatus("not a highlander newer than 1.8.0")
+	expectStatus("not highlander 1.9.0 or later")
 	for i, n := range centre.Nodes {
 		n.Stop()
 		n.Program = harness.Binary(t)

@@ -4,5 +4,5 @@ description: Lets one Prometheus server of each pair through to long-term storag
 home: https://github.com/highlander-io/highlander
 type: application
 # `make release` sets both to the release.
-version: 1.8.0
-appVersion: 1.8.0
+version: 1.9.0
+appVersion: 1.9.0
