@@ -30,7 +30,7 @@ const (
 // Releases lists the commits of all releases, oldest first.
 var Releases = []string{
 	Release010, Release100, Release110, Release120, Release130, Release140, Release150, Release160, Release170,
-	Release180,
+	Release180, Release190,
 }
 
 var releaseBuilds sync.Mutex
