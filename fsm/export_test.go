@@ -42,3 +42,6 @@ const GapsMax = gapsMax
 func (f *FSM) TakeLate(id GroupID, source string, samples uint64, p Period) bool {
 	return f.state.recordLateSamples(id, source, samples, p)
 }
+
+// AppendPacked is AppendRecompressed with an encoder of the test's choice.
+var AppendPacked = (*Batch).appendPacked
