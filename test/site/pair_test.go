@@ -61,6 +61,7 @@ type member struct {
 	rules          []harness.Map
 
 	otherRuleGroups []harness.Map
+	storage         harness.Map
 }
 
 // pair is a trial with two Prometheus servers that scrape the job web. a is the first current source.
@@ -137,6 +138,7 @@ func (m *member) writeConfig() {
 	rules := writeJSON(m.t, m.home, "rules.yml", harness.Map{"groups": ruleGroups})
 	writeJSON(m.t, m.home, configFile, harness.Map{
 		"global":         harness.Map{"external_labels": m.externalLabels, "evaluation_interval": fastInterval.String()},
+		"storage":        m.storage,
 		"rule_files":     []string{rules},
 		"scrape_configs": append([]harness.Map{m.job}, m.otherJobs...),
 		"remote_write":   []harness.Map{{"url": m.writeURL}},
