@@ -25,6 +25,11 @@ type endpoint struct {
 	expose   func(now int64) (times map[string]int64) // by metric; the time is also the value
 	fails    bool
 	noSize   bool
+	isRule   bool // it is a rule group, which has no `up`
+	// sendsOld is for a server with an out-of-order window, which sends on repeats and older samples.
+	sendsOld bool
+	unmarked []string                              // metrics that get no stale markers
+	valueOf  func(metric string, at int64) float64 // optional
 
 	next time.Time
 	live []string
@@ -40,7 +45,7 @@ func (c *cluster) newEndpoint(s *scraper, instance string, interval time.Duratio
 func (e *endpoint) add(metric string, at int64, v float64) (isAccepted bool) {
 	s := e.server
 	sample := &scrapedSample{metric: metric, instance: e.instance, time: at, value: v}
-	if stored := s.scraped[sample.key()]; len(stored) > 0 && at <= stored[len(stored)-1].time {
+	if stored := s.scraped[sample.key()]; !e.sendsOld && len(stored) > 0 && at <= stored[len(stored)-1].time {
 		return at == stored[len(stored)-1].time
 	}
 	s.scraped[sample.key()] = append(s.scraped[sample.key()], sample)
@@ -58,14 +63,21 @@ func (e *endpoint) scrapeOnce() {
 	before := e.live
 	e.live = nil
 	for _, metric := range slices.Sorted(maps.Keys(exposed)) {
-		if isAccepted := e.add(metric, exposed[metric], float64(exposed[metric])); isAccepted {
+		v := float64(exposed[metric])
+		if e.valueOf != nil {
+			v = e.valueOf(metric, exposed[metric])
+		}
+		if isAccepted := e.add(metric, exposed[metric], v); isAccepted {
 			e.live = append(e.live, metric)
 		}
 	}
 	for _, metric := range before {
-		if !slices.Contains(e.live, metric) {
+		if !slices.Contains(e.live, metric) && !slices.Contains(e.unmarked, metric) {
 			e.add(metric, now, math.Float64frombits(value.StaleNaN))
 		}
+	}
+	if e.isRule {
+		return
 	}
 	e.add("up", now, up)
 	if !e.noSize {
@@ -187,9 +199,16 @@ func TestEndpointsThatShareUpContinueAfterAFailover(t *testing.T) {
 	})
 }
 
-// longestDistance returns the longest time between two samples of a series in the log.
-func (c *cluster) longestDistance(key string) (longest time.Duration) {
-	for samples := c.loggedSamples()[key]; len(samples) > 1; samples = samples[1:] {
+// longestDistance returns the longest time without a sample of a series in the log, from its first sample until now.
+func (c *cluster) longestDistance(key string) time.Duration {
+	c.Helper()
+	samples := c.loggedSamples()[key]
+	if len(samples) == 0 {
+		c.Fatalf("the log has no sample of %s", key)
+	}
+	const inTransit = time.Second
+	longest := c.now().Sub(time.UnixMilli(samples[len(samples)-1].time)) - inTransit
+	for ; len(samples) > 1; samples = samples[1:] {
 		longest = max(longest, time.Duration(samples[1].time-samples[0].time)*time.Millisecond)
 	}
 	return longest

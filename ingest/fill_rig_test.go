@@ -53,6 +53,8 @@ type scraper struct {
 	via      int
 	// firstInstance is the number of its first target.
 	firstInstance int
+	// lacksLabels lists the labels of its target that a metric does not have.
+	lacksLabels map[string][]string
 
 	targets []scrapeTarget
 	shards  []shard
@@ -82,6 +84,7 @@ type scrapedSample struct {
 	time             int64
 	value            float64
 	taken            int64 // true time of the 2xx response; 0: none
+	status           int   // of that response
 }
 
 func (s *scrapedSample) key() string { return s.metric + "/" + s.instance }
@@ -209,6 +212,7 @@ func (s *scraper) sendShard(c *cluster, sh *shard) {
 	}
 	for _, sample := range sh.queue[:sh.inFlight] {
 		sample.taken = c.now().UnixMilli()
+		sample.status = w.Code
 	}
 	sh.queue, sh.inFlight, sh.due = sh.queue[sh.inFlight:], 0, c.now().Add(s.deadline)
 }
@@ -223,6 +227,10 @@ func (s *scraper) encode(c *cluster, samples []*scrapedSample) []byte {
 				labels = append(labels, "__replica__", s.name)
 			}
 			labels = append(append(labels, "instance", sample.instance, "job", "job-"+sample.instance), s.labels...)
+			for _, name := range s.lacksLabels[sample.metric] {
+				i := slices.Index(labels, name)
+				labels = slices.Delete(labels, i, i+2)
+			}
 			at, entries[sample.key()] = len(v1.Timeseries), len(v1.Timeseries)
 			v1.Timeseries = append(v1.Timeseries, prompb.TimeSeries{Labels: series(time.Time{}, labels...).Labels})
 			v2.Timeseries = append(v2.Timeseries, writev2.TimeSeries{LabelsRefs: seriesV2(&symbols, time.Time{}, labels...).LabelsRefs})

@@ -16,7 +16,7 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-// countRounds compares the stored scrapes of an instance with one scrape every 15 s.
+// countRounds compares the stored scrapes of an instance with one scrape every 15 s, from the first one until now.
 func (s senders) countRounds(instance string) (missing, doubled int64) {
 	const step = 15_000
 	late, _ := s.lateSamples()
@@ -24,7 +24,12 @@ func (s senders) countRounds(instance string) (missing, doubled int64) {
 	for _, sample := range slices.Concat(s.loggedSamples()["work_total/"+instance], late["work_total/"+instance]) {
 		times = append(times, sample.time)
 	}
+	if len(times) == 0 {
+		s.Fatalf("the log has no scrape of %s", instance)
+	}
 	slices.Sort(times)
+	const inTransit = step/2 + 25_000 + step/2 // a fill waits for 25 s, and each source sends every half step
+	missing = max(0, s.now().UnixMilli()-inTransit-times[len(times)-1]) / step
 	for i := 1; i < len(times); i++ {
 		steps := (times[i] - times[i-1] + step/2) / step
 		if steps != 1 {
