@@ -12,6 +12,7 @@ type findings map[string]int
 
 const (
 	failurePrefix = "failure "
+	boundPrefix   = "bound " // an excuse for a case that the guarantees do not cover
 	aborted       = failurePrefix + "of the run itself"
 	// gapEdge is an accepted cost of never storing an interval twice. It is counted, but not compared.
 	gapEdge = "excuse gap-edge"
@@ -20,6 +21,12 @@ const (
 func (f findings) failures() []string {
 	isExcuse := func(name string) bool { return !strings.HasPrefix(name, failurePrefix) }
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(f)), isExcuse)
+}
+
+// hasAnomaly reports whether the run has failed or needed an exception to the guarantees.
+func (f findings) hasAnomaly() bool {
+	isAnomaly := func(name string) bool { return !strings.HasPrefix(name, boundPrefix) }
+	return slices.ContainsFunc(slices.Collect(maps.Keys(f)), isAnomaly)
 }
 
 type runWorld func(ctx context.Context, seed uint64) findings

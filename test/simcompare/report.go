@@ -14,6 +14,7 @@ type report struct {
 	out                               io.Writer
 	worlds, runs                      int
 	failed, atEdge, worse, unrepeated []uint64 // seeds
+	anomalous                         []uint64
 }
 
 func (r *report) add(c comparison) {
@@ -25,6 +26,9 @@ func (r *report) add(c comparison) {
 	}
 	if c.tree[0][gapEdge] > 0 {
 		r.atEdge = append(r.atEdge, c.seed)
+	}
+	if c.tree[0].hasAnomaly() {
+		r.anomalous = append(r.anomalous, c.seed)
 	}
 	r.addSuspects(c)
 	if r.worlds%progressEvery == 0 {
@@ -68,6 +72,7 @@ func (r *report) finish() error {
 	}
 	row("fails, or meets a known fault", r.failed)
 	row("misses one scrape at a gap's edge", r.atEdge)
+	row("fails, or needs any exception", r.anomalous)
 	row("is sometimes worse than the base", r.unrepeated)
 	row("is reproducibly worse than the base", r.worse)
 	if len(r.worse) > 0 {

@@ -12,14 +12,18 @@ func (v *view) checkComplete() {
 		if s.kind > up || s.kind == info || s.kind == churn || s.target.isFederated || isDropped {
 			continue
 		}
-		good := slices.DeleteFunc(slices.Clone(v.stored[s]), func(m *sample) bool { return !m.isGood() })
-		for i := 1; i < len(good); i++ {
-			hasOwnUp := s.target.sharedUp == nil // targets that share their `up` need not get fills
-			if hasOwnUp {
-				v.checkHole(good[i-1], good[i])
+		byTarget := map[*target][]*sample{} // several targets may share one `up`
+		for _, m := range v.stored[s] {
+			if m.isGood() {
+				byTarget[m.scrape.target] = append(byTarget[m.scrape.target], m)
 			}
-			if i > 1 && (hasOwnUp || s.kind != up) {
-				v.checkStoredOnce(good[i-2], good[i-1], good[i])
+		}
+		for _, good := range byTarget {
+			for i := 1; i < len(good); i++ {
+				v.checkHole(good[i-1], good[i])
+				if i > 1 {
+					v.checkStoredOnce(good[i-2], good[i-1], good[i])
+				}
 			}
 		}
 	}
@@ -27,20 +31,18 @@ func (v *view) checkComplete() {
 
 // checkStoredOnce looks for a sample that is filled between two consecutive scrapes of another server.
 func (v *view) checkStoredOnce(last, m, next *sample) {
-	isConsecutive := next.scrape.began-last.scrape.began <= m.series.target.interval
+	isConsecutive := next.scrape.began-last.scrape.began <= m.scrape.target.interval
 	if last.from != next.from || m.from == last.from || !isConsecutive {
 		return
 	}
-	// If a switchover falls between two shards of a scrape, the rest must follow the part that is already stored.
-	isPartlyStored := slices.ContainsFunc(m.scrape.samples, func(o *sample) bool { return v.isOfCurrent(o) && v.isStored(o) })
-	if !isPartlyStored && v.currentAt(v.loggedAt(m)) != m.from {
+	if v.currentAt(v.loggedAt(m)) != m.from {
 		v.blame(m, v.excuseForDouble(m), kindDouble, "%s has %v between %v and %v", m.series.key, m, last, next)
 	}
 }
 
 // checkHole looks for a standby's scrape that fits between two stored samples, with the time that each took.
 func (v *view) checkHole(last, next *sample) {
-	s, interval := last.series, last.series.target.interval
+	s, interval := last.series, last.scrape.target.interval
 	if next.time-last.time <= (interval*3/2 + guard).Milliseconds() {
 		return
 	}
@@ -48,7 +50,7 @@ func (v *view) checkHole(last, next *sample) {
 		if !m.isGood() || m.acked == 0 || m.isShifted() || v.isOfCurrent(m) || v.group.unlike.mayLack(m) {
 			continue
 		}
-		fits := m.scrape.fitsBetween(last.scrape, next.scrape, interval)
+		fits := m.scrape.target == last.scrape.target && m.scrape.fitsBetween(last.scrape, next.scrape, interval)
 		isTaken := len(between(v.stored[s], m.time-guard.Milliseconds()-1, m.time+1)) > 0 // by another server's `up` = 0
 		if fits && !isTaken {
 			v.blame(m, v.excuseForHole(last, m, next), kindHole,

@@ -16,7 +16,7 @@ func (v *view) checkStandbysAreCounted() {
 	}
 	counted := &v.groupCounters[at].StandbySamples
 	var sent, distinct, inNoHole uint64
-	var example *sample
+	var inHoles []*sample
 	for _, s := range v.all {
 		for i, m := range s.samples {
 			mayCount, mustCount := v.isOfStandby(m)
@@ -29,10 +29,10 @@ func (v *view) checkStandbysAreCounted() {
 			if mustCount && !slices.ContainsFunc(s.samples[max(0, i-16):i], isRepeat) {
 				distinct++
 			}
-			if v.isInNoHole(m) {
+			if v.isInNoHole(m, 1) {
 				inNoHole++
-			} else if example == nil {
-				example = m
+			} else {
+				inHoles = append(inHoles, m)
 			}
 		}
 	}
@@ -51,23 +51,22 @@ func (v *view) checkStandbysAreCounted() {
 		v.fail(kindUncounted, v.group, v.end, "%d samples got 202, the counters have %d: %+v", sent, counted.Sent(), *counted)
 	}
 	if claimed := counted.Stored + counted.Covered; claimed > inNoHole+repeats {
-		v.fail(kindNotCovered, v.group, v.end, "%d count as stored or covered, %d are; not %s %v: %+v",
-			claimed, inNoHole, example.series.key, example, *counted)
+		why := v.excuseForCovered(inHoles, claimed-inNoHole-repeats)
+		v.record(failure{kind: kindNotCovered, group: v.group, at: v.end}, why,
+			"%d count as stored or covered, %d are; not %s %v: %+v",
+			claimed, inNoHole, inHoles[0].series.key, inHoles[0], *counted)
 	}
 }
 
-// isInNoHole says whether the log has a sample, or another one of its series that stands for it. A stale marker has no
-// value that could be lost.
-func (v *view) isInNoHole(m *sample) bool {
+// isInNoHole reports whether the log has a sample, or another one of its series within so many intervals. A stale marker
+// has no value that could be lost.
+func (v *view) isInNoHole(m *sample, intervals time.Duration) bool {
 	reach := max(2*ruleInterval, m.series.evaluationInterval())
 	if m.scrape != nil && !m.series.target.isFederated { // a server may federate only once a minute
 		stretch := max(1, m.from.troubles[m.series.target].stretch)
 		reach = m.series.target.interval * time.Duration(stretch)
 	}
-	if m.series.kind == ownTime && m.series.target.tracksStaleness { // cAdvisor measures less often than it is scraped
-		reach *= 2
-	}
 	return m.isMarker() || slices.ContainsFunc(v.logged[m.series.key], func(p loggedPoint) bool {
-		return (momentOf(p.time) - momentOf(m.time)).Abs() <= reach
+		return (momentOf(p.time) - momentOf(m.time)).Abs() <= intervals*reach
 	})
 }

@@ -199,7 +199,7 @@ func (v *view) checkPartialIsReplaced(t tenure) {
 		return // an operator's choice stays
 	}
 	for _, lacked := range v.group.targets {
-		if lacked.isPod() || lacked.sharedUp != nil { // the other path may keep the shared `up` at 1
+		if lacked.isPod() {
 			continue
 		}
 		goodAt := []time.Duration{t.from}
@@ -215,16 +215,24 @@ func (v *view) checkPartialIsReplaced(t tenure) {
 	}
 }
 
+// patienceFor returns how long a source may stay current after its last good scrape of a target. The first missed
+// scrape is an interval later, and the leader needs two more to be sure of the lack.
+func (v *view) patienceFor(lacked *target) time.Duration {
+	return maxLag + 3*max(lacked.interval, v.group.targets[0].interval) + failoverTimeout + v.group.skew()
+}
+
 // checkLackEnds is for a current source that has no good scrape of a target between two moments.
 func (v *view) checkLackEnds(current *server, lacked *target, began, until time.Duration) {
-	// The first missed scrape is an interval later, and the leader needs two more to be sure of the lack.
-	patience := maxLag + 3*max(lacked.interval, v.group.targets[0].interval) + failoverTimeout + v.group.skew()
+	patience := v.patienceFor(lacked)
 	for from := began; from+patience < until && !v.group.unlike.keepsCurrent; from += time.Minute {
 		due := from + patience
 		if standby := v.findHealthyStandby(current, from-2*time.Minute, due); standby != nil && v.canDecide(from, due) {
-			v.record(failure{kind: kindLatePartial, group: v.group, target: lacked, at: due}, noExcuse,
+			why := v.excuseForKeptSource(current, lacked, due)
+			v.record(failure{kind: kindLatePartial, group: v.group, target: lacked, at: due}, why,
 				"%s lacks %s from %v, and stays current beside %s", current.name, lacked, began, standby.name)
-			return
+			if why == noExcuse {
+				return
+			}
 		}
 	}
 }

@@ -13,7 +13,7 @@ func (v *view) checkTrue() {
 		switch {
 		case s.kind.isCounter():
 			v.checkCounter(s)
-		case s.kind == up && !s.target.isFederated && s.target.sharedUp == nil:
+		case s.kind == up && !s.target.isFederated:
 			v.checkNoFalseDown(s)
 			v.checkDownIsStored(s)
 		case s.kind == ruleDown:
@@ -113,9 +113,12 @@ func (v *view) checkMarkersArePrompt(versions []*series) {
 // checkNoFalseDown looks for `up` = 0 between two good scrapes of another server.
 func (v *view) checkNoFalseDown(s *series) {
 	for _, m := range v.stored[s] {
+		if m.value != 0 {
+			continue
+		}
 		for _, other := range v.group.servers {
-			before, after := other.around(s.target, m.time)
-			if m.value != 0 || other == m.from || before == nil || after == nil || !before.isGood || !after.isGood {
+			before, after := other.around(m.scrape.target, m.time)
+			if other == m.from || before == nil || after == nil || !before.isGood || !after.isGood {
 				continue
 			}
 			v.blame(m, v.excuseForFalseDown(m, other, before, after), kindFalseDown, "%s: %v beside %s", s.key, m, other.name)
@@ -125,14 +128,14 @@ func (v *view) checkNoFalseDown(s *series) {
 
 // checkDownIsStored looks for a failed scrape of the current source that all servers saw, and the storage did not.
 func (v *view) checkDownIsStored(s *series) {
-	interval := s.target.interval.Milliseconds()
 	for _, m := range s.samples {
 		if m.value != 0 || !v.isOfCurrent(m) || m.isShifted() || momentOf(m.time) > v.end-3*time.Minute {
 			continue
 		}
+		interval := m.scrape.target.interval.Milliseconds()
 		haveAllFailed := true
 		for _, other := range v.group.servers {
-			switch before, after := other.around(s.target, m.time); {
+			switch before, after := other.around(m.scrape.target, m.time); {
 			case other == m.from || before == nil && after == nil:
 			case before != nil && !before.isGood, after != nil && !after.isGood:
 			default:

@@ -20,6 +20,8 @@ const (
 
 	lostShard     excuse = "lost-shard"
 	gapEdge       excuse = "gap-edge"
+	sharedUp      excuse = "shared-up"
+	splitScrape   excuse = "split-scrape"
 	lostBuffer    excuse = "lost-buffer"
 	noFills       excuse = "no-fills"
 	lateStandby   excuse = "late-standby"
@@ -41,19 +43,23 @@ const (
 	refusedAnyway excuse = "refused-anyway"
 	storageFails  excuse = "storage-fails"
 	justResumed   excuse = "just-resumed"
+	slowExporter  excuse = "slow-exporter"
 )
 
-// exceptions are the cases in which the product breaks a promise. An ordinary world gets only lostShard and gapEdge.
+// exceptions are the cases in which the product breaks a promise.
 var exceptions = []excuse{
 	lostShard, lostBuffer, noFills, lateStandby, clockSkew, wrongMajority, clockWasAhead, oldVersion, newRules,
-	splitMarkers, unclearReset, failingGroup, slowSearch, probedSeries, gapEdge,
+	splitMarkers, unclearReset, failingGroup, slowSearch, probedSeries, gapEdge, sharedUp, splitScrape,
 }
 
+// ordinaryExceptions are the exceptions that an ordinary world may need.
+var ordinaryExceptions = []excuse{lostShard, gapEdge, sharedUp, splitScrape}
+
 // bounds are the cases that no promise covers, because no product could do better. They hold in every world.
-var bounds = []excuse{standIn, noRoom, aloneAtEdge, neverEnded, refusedAnyway, storageFails, justResumed}
+var bounds = []excuse{standIn, noRoom, aloneAtEdge, neverEnded, refusedAnyway, storageFails, justResumed, slowExporter}
 
 func (w *world) allows(why excuse) bool {
-	return why != noExcuse && (!w.isOrdinary || why == lostShard || why == gapEdge || slices.Contains(bounds, why))
+	return why != noExcuse && (!w.isOrdinary || slices.Contains(ordinaryExceptions, why) || slices.Contains(bounds, why))
 }
 
 // Clocks.
@@ -319,6 +325,7 @@ func (v *view) excuseForFalseDown(m *sample, other *server, before, after *scrap
 	isShiftedPast := areApart(m.from, other) && (before.began > m.scrape.began || after.began < m.scrape.began)
 	return firstOf(
 		excuseIf(v.hasNoRoom(m, before, after), noRoom),
+		v.excuseForUnfilled(m),
 		excuseIf(!v.group.getsFills(), noFills),
 		v.excuseForPart(before),
 		v.excuseForPart(after),
@@ -343,7 +350,48 @@ func (v *view) hasNoRoom(m *sample, others ...*scrape) bool {
 
 // excuseForDouble is for a sample that is stored between two consecutive ones of another server.
 func (v *view) excuseForDouble(m *sample) excuse {
-	return excuseIf(v.isMajorityWrong(momentOf(m.time), v.loggedAt(m)), wrongMajority)
+	// If a switchover falls between two shards of a scrape, the rest must follow the part that is already stored.
+	isStoredPart := func(o *sample) bool { return v.isOfCurrent(o) && v.isStored(o) }
+	return firstOf(
+		excuseIf(slices.ContainsFunc(m.scrape.samples, isStoredPart), splitScrape),
+		excuseIf(v.isMajorityWrong(momentOf(m.time), v.loggedAt(m)), wrongMajority))
+}
+
+// excuseForCovered is for counters that call so many more of a standby's samples covered than the log confirms.
+func (v *view) excuseForCovered(inHoles []*sample, surplus uint64) excuse {
+	var explained uint64
+	for _, m := range inHoles {
+		if m.series.kind == ownTime && m.series.target.tracksStaleness && v.isInNoHole(m, 2) {
+			explained++
+		}
+	}
+	return excuseIf(explained >= surplus, slowExporter)
+}
+
+// Excuses for targets that share their `up`.
+
+// excuseForKeptSource is for a source that is still current at a moment, although it lacks a target. A good scrape of
+// any target with the same `up` keeps it current, for as long as the slowest of them would.
+func (v *view) excuseForKeptSource(current *server, lacked *target, at time.Duration) excuse {
+	if lacked.sharedUp == nil {
+		return noExcuse
+	}
+	isRecent := func(sc *scrape) bool {
+		return sc.isGood && sc.began <= at && at-sc.began <= v.patienceFor(lacked.sharedUp)
+	}
+	hasRecentScrape := func(t *target) bool {
+		return t.sharedUp == lacked.sharedUp && slices.ContainsFunc(current.scrapes[t], isRecent)
+	}
+	return excuseIf(slices.ContainsFunc(v.group.targets, hasRecentScrape), sharedUp)
+}
+
+// excuseForUnfilled is for a hole or a false `up` = 0 at the time of a sample. The excuse ends when a switchover is due.
+func (v *view) excuseForUnfilled(m *sample) excuse {
+	current := v.currentAt(m.scrape.began)
+	if current == nil {
+		return noExcuse
+	}
+	return v.excuseForKeptSource(current, m.series.target, m.scrape.began)
 }
 
 // Excuses for holes.
@@ -351,7 +399,7 @@ func (v *view) excuseForDouble(m *sample) excuse {
 // excuseForHole is for a standby's sample that fits between two stored ones.
 func (v *view) excuseForHole(last, m, next *sample) excuse {
 	t, at := m.series.target, momentOf(m.time)
-	if why := v.excuseForPart(m.scrape); why != noExcuse {
+	if why := firstOf(v.excuseForUnfilled(m), v.excuseForPart(m.scrape)); why != noExcuse {
 		return why
 	}
 	// A series that has ended does not begin again with a stand-in for a part of a scrape.

@@ -19,7 +19,8 @@ func (o *outcome) printFindings() {
 	}
 	for why, times := range o.excused {
 		if slices.Contains(bounds, why) { // a harmless change of timing changes how many samples these cover
-			times = 1
+			counts["bound "+string(why)] = 1
+			continue
 		}
 		counts["excuse "+string(why)] = times
 	}
