@@ -15,7 +15,11 @@ import (
 func TestSeriesThatResembleKubernetes(t *testing.T) {
 	harness.OnlyForRelease(t)
 	t.Parallel()
-	stories := map[string]func(*trial){"rule-without-colon": ruleWithoutColon, "federated-pauses": federatedPauses}
+	stories := map[string]func(*trial){
+		"rule-without-colon":     ruleWithoutColon,
+		"federated-pauses":       func(r *trial) { federatedPauses(r, true) },
+		"federated-without-size": func(r *trial) { federatedPauses(r, false) },
+	}
 	if os.Getenv("HIGHLANDER_SITE_PROMETHEUS") == "" {
 		t.Log("Debian 12's Prometheus has no track_timestamps_staleness; set HIGHLANDER_SITE_PROMETHEUS to test that setting")
 	} else {
@@ -69,7 +73,7 @@ func ruleWithoutColon(r *trial) {
 	p.checkSamples(p.selector("queue_busy"), whole, samples, samples)
 }
 
-func federatedPauses(r *trial) {
+func federatedPauses(r *trial, hasSize bool) {
 	p := newUnusualPair(r, func(now time.Time) (page string) {
 		at := now.Truncate(fastInterval).UnixMilli()
 		metrics := []string{"up", "far_level"}
@@ -78,6 +82,9 @@ func federatedPauses(r *trial) {
 		}
 		for _, metric := range metrics {
 			page += fmt.Sprintf("%s{job=\"far\",instance=\"far\"} 1 %d\n", metric, at)
+		}
+		if hasSize {
+			page += fmt.Sprintf("scrape_samples_post_metric_relabeling{job=\"far\",instance=\"far\"} %d %d\n", len(metrics)-1, at)
 		}
 		return page
 	}, "honor_labels")
@@ -88,14 +95,25 @@ func federatedPauses(r *trial) {
 	p.watch(3 * fastInterval)
 	p.settle()
 	samples := p.countSamples(p.b.database, "far_level", missed)
-	p.checkSamples(p.selector("far_level"), missed, samples, samples)
+	least := samples
+	if !hasSize { // a documented limit: the smaller scrapes look as if one of their shards were lost
+		least = p.countSamples(p.b.database, "far_state", missed)
+	}
+	p.checkSamples(p.selector("far_level"), missed, least, samples)
 }
 
+// failForBoth has several targets, because a's markers are postponed only where a fails first.
 func failForBoth(p *pair) {
-	p.a.discover([]target{unusual})
-	p.b.discover([]target{unusual})
+	var targets []target
+	for i := range 6 {
+		targets = append(targets, target{job: unusual.job, instance: fmt.Sprint("unusual-", i)})
+	}
+	p.a.discover(targets)
+	p.b.discover(targets)
 	p.watch(acquaintance)
-	p.estate.cut("", 15*time.Second, unusual)
+	p.estate.cut(p.a.name, 15*time.Second, targets...)
+	p.watch(fastInterval / 2)
+	p.estate.cut(p.b.name, 15*time.Second, targets...)
 }
 
 // failWhileFilling lets b scrape the target and fail, before a discovers it.
