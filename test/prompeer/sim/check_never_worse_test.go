@@ -12,8 +12,11 @@ import (
 func (o *outcome) checkDelivered(g *group) (isWhole bool) {
 	missing, first, example, lacking := 0, time.Duration(0), "", map[string]bool{}
 	refused := o.findRefusedBatches(g)
+	if o.hasRefusedLateBatches(g) {
+		o.excused[noWindow]++
+	}
 	for key := range g.series {
-		for _, p := range o.direct[key] {
+		for _, p := range o.dueAtStorage(g, key) {
 			at := momentOf(p.time)
 			if isShifted := at < 0 || at > o.end+30*time.Minute; isShifted || o.stored.has(key, p) {
 				continue

@@ -98,7 +98,7 @@ var plantings = map[string]func(p planting){
 	kindNeedlessFill: func(p planting) {
 		m := p.next(report, p.standby)
 		p.store(m, m.value)
-		p.logged[m.series.key] = append(p.logged[m.series.key], loggedPoint{point{m.time, m.value}, m.acked})
+		p.logged[m.series.key] = append(p.logged[m.series.key], loggedPoint{point{m.time, m.value}, m.acked, false})
 	},
 	kindFalseAlarm: func(p planting) {
 		p.alarms = append(p.alarms, alarm{at: plantedAt, group: p.group.id, kind: alarmLacks})

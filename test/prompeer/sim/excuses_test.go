@@ -44,6 +44,7 @@ const (
 	storageFails  excuse = "storage-fails"
 	justResumed   excuse = "just-resumed"
 	slowExporter  excuse = "slow-exporter"
+	noWindow      excuse = "no-window"
 )
 
 // exceptions are the cases in which the product breaks a promise.
@@ -56,7 +57,9 @@ var exceptions = []excuse{
 var ordinaryExceptions = []excuse{lostShard, gapEdge, sharedUp, splitScrape}
 
 // bounds are the cases that no promise covers, because no product could do better. They hold in every world.
-var bounds = []excuse{standIn, noRoom, aloneAtEdge, neverEnded, refusedAnyway, storageFails, justResumed, slowExporter}
+var bounds = []excuse{
+	standIn, noRoom, aloneAtEdge, neverEnded, refusedAnyway, storageFails, justResumed, slowExporter, noWindow,
+}
 
 func (w *world) allows(why excuse) bool {
 	return why != noExcuse && (!w.isOrdinary || slices.Contains(ordinaryExceptions, why) || slices.Contains(bounds, why))
@@ -655,6 +658,17 @@ func (o *outcome) excuseForUndelivered(g *group, lacking int) excuse {
 	// The storage refuses minutes of a late group's samples after a wrong clock, in words that highlander does not know.
 	isProbed := o.storage.ownWords && g.late > 0 && o.hadWrongClock(g) && lacking == 1 && o.counters.DeadLetter > 0
 	return firstOf(excuseIf(o.ageLimit > 0 && isAgeWrong, wrongMajority), excuseIf(isProbed, probedSeries))
+}
+
+// dueAtStorage returns the samples of a series that delivery must not lose. With the excuse noWindow, those of late
+// batches are not due: the batches are held for a replay, although the storage would accept a series that has ended.
+func (o *outcome) dueAtStorage(g *group, key string) []point {
+	if !o.hasRefusedLateBatches(g) {
+		return o.direct[key]
+	}
+	return slices.DeleteFunc(slices.Clone(o.direct[key]), func(p point) bool {
+		return !slices.ContainsFunc(o.logged[key], func(l loggedPoint) bool { return l.time == p.time && !l.isLate })
+	})
 }
 
 // findRefusedBatches returns when the log accepted the batches that this storage would refuse from their source too.

@@ -81,7 +81,8 @@ const eventWorld = "world"
 
 type loggedPoint struct {
 	point
-	at time.Duration
+	at     time.Duration
+	isLate bool // it is in a late batch
 }
 
 func (w *world) now() time.Duration { return time.Since(epoch) }
@@ -263,7 +264,7 @@ func (g *group) describe() string {
 }
 
 // noteAccepted records a batch that the log has accepted, and writes it to the direct storage.
-func (w *world) noteAccepted(b fsm.Batch) {
+func (w *world) noteAccepted(b fsm.Batch, isLate bool) {
 	raw := expect.Value(b.Decompress(nil))
 	if b.Protocol == wire.V2 {
 		raw = expect.Value(wire.ToV1(nil, raw))
@@ -277,10 +278,10 @@ func (w *world) noteAccepted(b fsm.Batch) {
 	for _, series := range req.Timeseries {
 		key := series.ToLabels(&builder, nil).String()
 		for _, m := range series.Samples {
-			w.logged[key] = append(w.logged[key], loggedPoint{point{m.Timestamp, m.Value}, w.now()})
+			w.logged[key] = append(w.logged[key], loggedPoint{point{m.Timestamp, m.Value}, w.now(), isLate})
 		}
 		for _, h := range series.Histograms {
-			w.logged[key] = append(w.logged[key], loggedPoint{point{h.Timestamp, h.Sum}, w.now()})
+			w.logged[key] = append(w.logged[key], loggedPoint{point{h.Timestamp, h.Sum}, w.now(), isLate})
 		}
 	}
 }
