@@ -43,3 +43,26 @@ func TestRequestsThatWaitForATokenCanBeCancelled(t *testing.T) {
 	})
 	expect.Equal(t, "token requests", fetches.Load(), 1)
 }
+
+func TestDetachedClientsShareTheToken(t *testing.T) {
+	var fetches atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/token" {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		fetches.Add(1)
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = w.Write([]byte(`{"access_token": "t", "token_type": "Bearer", "expires_in": 3600}`))
+	}))
+	defer server.Close()
+	login := &config.OAuth2{ClientID: "a", ClientSecret: "b", TokenURL: server.URL + "/token"}
+	c := open(t, client.Options{URL: server.URL, HTTP: config.HTTPClientConfig{OAuth2: login}, Timeout: time.Hour})
+	for range 5 {
+		detached := expect.Value(c.Detached())
+		answer := detached.Send(t.Context(), client.Request{Protocol: wire.V1, Body: []byte{0}})
+		expect.Equal(t, "status", answer.Status, http.StatusServiceUnavailable)
+		detached.Close()
+	}
+	expect.Equal(t, "token requests", fetches.Load(), 1)
+}
