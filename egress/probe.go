@@ -33,10 +33,10 @@ func Probe(ctx context.Context, d Destination, tenant string, at time.Time) (too
 func sendProbe(
 	ctx context.Context, c *client.Client, newest wire.Protocol, tenant string, at time.Time,
 ) (client.Answer, error) {
-	answer := client.Answer{Outcome: client.WrongProtocol}
 	if at.IsZero() {
-		answer = c.Send(ctx, emptyRequest(tenant))
+		return sendEmptyWrite(ctx, c, newest, tenant), nil
 	}
+	answer := client.Answer{Outcome: client.WrongProtocol}
 	for protocol := newest; answer.Outcome == client.WrongProtocol && protocol >= wire.V1; protocol-- { // a delivery also changes to 1.0
 		body, err := probeBody(protocol, at.UnixMilli())
 		if err != nil {

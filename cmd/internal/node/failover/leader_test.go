@@ -28,6 +28,8 @@ var names = []string{"n1", "n2", "n3"}
 type site struct {
 	isCut       func(s *site, node, destination string) bool
 	otherConfig []string // the nodes whose configuration differs
+	refusal     string   // if set, a node that is cut off gets this response
+	oldNode     string   // runs release 1.9.0, which reports a refusal as passed
 
 	began     time.Time
 	nodes     map[string]*failover.Node
@@ -92,6 +94,10 @@ type member struct {
 
 func (m member) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
+	if m.name == m.oldNode {
+		_, err := w.WriteString(`{"a": {"passed": true}, "b": {"passed": true}}`)
+		return w.Result(), err
+	}
 	m.nodes[m.name].ServeHTTP(w, r)
 	return w.Result(), nil
 }
@@ -107,13 +113,16 @@ func (m member) Status() (list []egress.Status) {
 	return list
 }
 
-func (m member) CheckAccess(ctx context.Context, name, _ string) (bool, error) {
+func (m member) ProbeAccess(ctx context.Context, name, _ string) (string, bool, error) {
 	m.writes.Add(1)
 	if !m.isCut(m.site, m.name, name) {
-		return false, nil
+		return "", false, nil
+	}
+	if m.refusal != "" {
+		return m.refusal, false, nil
 	}
 	<-ctx.Done()
-	return true, errors.New("no response")
+	return "", true, errors.New("no response")
 }
 
 func cutsOnlyN1(_ *site, node, destination string) bool { return node == "n1" && destination == "a" }
@@ -153,4 +162,13 @@ func TestHealthyNodesAreTestedHourly(t *testing.T) {
 	s := (&site{isCut: func(*site, string, string) bool { return false }}).run(t, 150*time.Minute)
 	expect.Equal(t, "empty writes of three nodes to two destinations", s.writes.Load(), 3*3*2)
 	expect.Equal(t, "faults", len(s.faults), 0)
+}
+
+func TestRefusalIsADenialOnlyIfAnotherNodeIsAccepted(t *testing.T) {
+	s := (&site{isCut: cutsOnlyN1, refusal: "400"}).run(t, 10*time.Minute)
+	expect.Equal(t, "handovers", len(s.handovers), 1)
+	expect.Equal(t, "faults", len(s.faults), 1)
+
+	s = (&site{isCut: func(*site, string, string) bool { return true }, refusal: "400", oldNode: "n3"}).run(t, time.Hour)
+	expect.Equal(t, "handovers and faults if all are refused", len(s.handovers)+len(s.faults), 0)
 }
