@@ -32,7 +32,8 @@ func TestAddedNodeNamesItsLineForHAProxy(t *testing.T) {
 	expect.NoError(t, os.Remove("haproxy.cfg")) // as in a directory of release 1.7.0
 	p.check(t, "cluster init n5=10.0.0.5", exitDone, "Wrote n5/ and haproxy.cfg.")
 	const servers = "\tserver n1 10.0.0.1:6745\n\tserver n2 n2.example:6745\n" +
-		"\tserver n2:dns n2.example:6745 resolvers dns init-addr none resolve-opts allow-dup-ip\n\tserver n3 [fd00::3]:6745\n" +
+		"\tserver n2:dns n2.example:6745 resolvers dns init-addr none resolve-prefer ipv4 resolve-opts allow-dup-ip\n" +
+		"\tserver n3 [fd00::3]:6745\n" +
 		"\tserver n4 10.0.0.4:6745\n\tserver n5 10.0.0.5:6745\n"
 	expect.Equal(t, "backends with all nodes", strings.Count(readTree(t)["haproxy.cfg"], servers), 3)
 }
@@ -51,5 +52,16 @@ func TestAddedNodeListsTheFilesToCopy(t *testing.T) {
 	edited := strings.Replace(readTree(t)["n1/highlander.yml"], "name: lts", login, 1)
 	expect.NoError(t, os.WriteFile("n1/highlander.yml", []byte(edited), 0o600))
 	p.check(t, "cluster init n2=n2.example", exitDone, "Copy them from n1",
-		"    /etc/highlander/lts.password (remote_write[0].basic_auth.password_file)\n", "    server n2:dns n2.example:6745 ")
+		"    /etc/highlander/lts.password (remote_write[0].basic_auth.password_file)\n", "    server n2:dns n2.example:6745 ",
+		"\n    resolvers dns\n")
+}
+
+func TestRepeatedInitWritesAMissingHAProxyFile(t *testing.T) {
+	t.Chdir(t.TempDir())
+	p := newTestProgram()
+	p.check(t, threeNodes, exitDone)
+	want := readTree(t)["haproxy.cfg"]
+	expect.NoError(t, os.Remove("haproxy.cfg"))
+	p.check(t, threeNodes, exitDone, "wrote only haproxy.cfg")
+	expect.Equal(t, "the new file", readTree(t)["haproxy.cfg"], want)
 }

@@ -50,7 +50,7 @@ func initCluster(c *invocation) error {
 		return usageErrorf(c.Context, "%s", err)
 	}
 	if len(plan.added) == 0 {
-		return fmt.Errorf("%s already has the folders of these nodes; nothing was changed", plan.dir)
+		return c.repeatInit(plan)
 	}
 	files, err := c.makeNodeFiles(plan)
 	if err != nil {
@@ -69,6 +69,30 @@ func initCluster(c *invocation) error {
 	c.warnOfPlan(plan)
 	nextSteps{out: c.out, plan: plan, proxy: proxy}.print()
 	return nil
+}
+
+// repeatInit handles a `cluster init` whose nodes all have their folders. It writes only a missing HAProxy file.
+func (c *invocation) repeatInit(plan *clusterPlan) error {
+	for _, n := range plan.existing {
+		for _, name := range []string{"ca.crt", n.name + ".key"} {
+			if _, err := os.Stat(filepath.Join(plan.dir, n.name, name)); err != nil {
+				return fmt.Errorf("the folder of %s is incomplete; restore the missing file: %w", n.name, err)
+			}
+		}
+	}
+	proxy, err := planHAProxy(plan)
+	if err != nil {
+		return err
+	}
+	outcome := "nothing was changed"
+	if proxy.isNew {
+		if err := createFile(proxy.file); err != nil {
+			return err
+		}
+		outcome = "wrote only " + haproxyFile
+	}
+	_, err = fmt.Fprintf(c.out, "The folders of these nodes already exist; %s.\n", outcome)
+	return err
 }
 
 // makeNodeFiles returns the files to write for each node that `cluster init` adds: its configuration, its certificate

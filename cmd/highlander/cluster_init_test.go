@@ -99,13 +99,16 @@ func TestClusterInitChangesNothingAfterAnError(t *testing.T) {
 	refused("n1=10.0.0.1", exitFailed, "haproxy.cfg exists, and is not for these nodes")
 	expect.NoError(t, os.Remove("haproxy.cfg"))
 	p.check(t, threeNodes, exitDone)
-	refused("n1=10.0.0.1", exitFailed, "already has the folders of these nodes; nothing was changed")
+	refused("n1=10.0.0.1", exitDone, "already exist; nothing was changed")
+	refused(strings.TrimPrefix(threeNodes, "cluster init "), exitDone, "already exist; nothing was changed")
 	refused("n1=10.0.0.9", exitUsage, "there is a node n1 at 10.0.0.1:6746")
 	refused("n4=10.0.0.4 --remote-write.url http://other/w", exitUsage, "node n1 has other destinations")
 	p.check(t, "tls ca --force", exitDone)
 	refused("n4=10.0.0.4", exitFailed, "node n1 has a different CA")
 	expect.NoError(t, os.Remove("ca.key"))
 	refused("n4=10.0.0.4", exitFailed, "expected the cluster's CA")
+	expect.NoError(t, os.Remove("n1/n1.key"))
+	refused("n1=10.0.0.1", exitFailed, "the folder of n1 is incomplete")
 }
 
 func TestClusterInitFollowsTheManual(t *testing.T) {

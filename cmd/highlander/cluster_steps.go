@@ -137,7 +137,13 @@ func (s nextSteps) printChanges() {
 	fmt.Fprintf(s.out, "\nIf your servers write through HAProxy, add this to all three backends in %s/%s\n"+
 		"on their machines, and delete the lines of removed nodes:\n", haproxyDir, haproxyFile)
 	for _, n := range s.plan.added {
-		fmt.Fprintf(s.out, "    %s\n", strings.Join(n.haproxyServers(s.proxy.hasResolvers), "\n    "))
+		fmt.Fprintf(s.out, "    %s\n", strings.Join(n.haproxyServers(s.proxy.allowsDNSLines), "\n    "))
+	}
+	if s.proxy.allowsDNSLines && !s.proxy.hasResolvers && slices.ContainsFunc(s.plan.added, plannedNode.hasDNSName) {
+		fmt.Fprintln(s.out, "Add this section at the end of that file, unless it already has one:")
+		for line := range strings.Lines(resolversSection) {
+			fmt.Fprint(s.out, "    ", line)
+		}
 	}
 	fmt.Fprintln(s.out, "Then reload it:\n  sudo systemctl reload highlander-haproxy")
 	fmt.Fprintln(s.out, "\nIf your servers have paths, add this to each, with its own group, source and write_relabel_configs:")
