@@ -22,6 +22,8 @@ func TestPodWaitsForTheOtherNodesBeforeItStops(t *testing.T) {
 		pod, hook := nodesOf(t, render(t, values, nil)).Template.Spec, ""
 		if lifecycle := pod.Containers[0].Lifecycle; lifecycle != nil {
 			hook = strings.Join(lifecycle.PreStop.Exec.Command, " ")
+			grace := pod.Containers[0].LivenessProbe.TerminationGracePeriodSeconds
+			expect.Equal(t, "a hung node is killed early with "+values, grace != nil && *grace == 10, true)
 		}
 		expect.Equal(t, "hook with "+values, hook, want.hook)
 		expect.Equal(t, "grace period with "+values, *pod.TerminationGracePeriodSeconds, want.grace)
