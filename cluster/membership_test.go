@@ -290,6 +290,7 @@ func TestJoinIsRefused(t *testing.T) {
 	second := rig.node("n5", joiner.address).start()
 	rig.waitForCluster(joiner, second)
 	check(second, one.address, "leave it first")
+	expect.NoError(t, second.Join(patientContext(t), joiner.address)) // it is a member already
 }
 
 // serveStrangers opens a port that belongs to no node, and returns its address.

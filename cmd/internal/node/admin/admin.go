@@ -80,7 +80,7 @@ func (h *adminHandler) routes() *http.ServeMux {
 	mux.HandleFunc("GET "+status.HistoryPath, func(w http.ResponseWriter, _ *http.Request) {
 		api.Respond(w, http.StatusOK, h.deps.Reporter.Past())
 	})
-	mux.HandleFunc("POST /v1/cluster/join", commandHandler(h, withTimeout(joinTimeout, h.join)))
+	mux.HandleFunc("POST /v1/cluster/join", commandHandler(h, h.join))
 	mux.HandleFunc("POST /v1/cluster/leave", commandHandler(h, withTimeout(Timeout, func(ctx context.Context, _ api.ClusterChange) error {
 		return h.deps.Node.Leave(ctx)
 	})))
@@ -190,11 +190,15 @@ func withTimeout[T any](limit time.Duration, run func(ctx context.Context, argum
 }
 
 // join makes this node join the cluster of the node at a.Address, and waits until it has caught up.
-func (h *adminHandler) join(ctx context.Context, a api.ClusterChange) error {
+func (h *adminHandler) join(ctx context.Context, a api.ClusterChange) (api.JoinResult, error) {
 	if a.Address == "" {
-		return fmt.Errorf("%w: address: expected HOST:PORT of a node's cluster port", api.ErrBadInput)
+		return api.JoinResult{}, fmt.Errorf("%w: address: expected HOST:PORT of a node's cluster port", api.ErrBadInput)
 	}
-	return h.deps.Node.Join(ctx, a.Address)
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	before := h.deps.Identity().Cluster
+	err := h.deps.Node.Join(ctx, a.Address)
+	return api.JoinResult{WasMember: h.deps.Identity().Cluster == before}, err
 }
 
 func (h *adminHandler) removeNode(ctx context.Context, a api.ClusterChange) error {
