@@ -76,3 +76,19 @@ func adviseOnFailures(failures, absent []string) string {
 	}
 	return strings.Join(actions, " ")
 }
+
+// adviseOnMember returns the leader's advice for a member that is unreachable for a known reason.
+func (l *Observation) adviseOnMember(lost *cluster.NodeStatus) string {
+	action := adviseOnFailures([]string{lost.Failure}, nil)
+	if !strings.Contains(lost.Failure, "another data directory") {
+		return action
+	}
+	for _, m := range l.Members {
+		if m.Reachable && m.Address == lost.Address && m.Name != lost.Name {
+			return fmt.Sprintf("%s now runs at that address. If it replaces %s: `highlander cluster remove %s`",
+				m.Name, lost.Name, text.ShellWord(lost.Name))
+		}
+	}
+	return fmt.Sprintf("%s If %s is permanently gone: `highlander cluster remove %s`",
+		action, lost.Name, text.ShellWord(lost.Name))
+}

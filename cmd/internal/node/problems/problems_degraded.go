@@ -51,6 +51,9 @@ func findNodeBehind(l *Observation, report func(api.Problem)) {
 			Detail: fmt.Sprintf("It is %s. %s", lag, count.describeSpare()),
 			Action: fmt.Sprintf("Check the disk of %s, and the speed, packet loss and MTU of its link to %s.", m.Name, l.Self),
 		}
+		if !m.Health().HasRoom {
+			p.Action = fmt.Sprintf("Remove other files from the volume of %s, or enlarge it.", m.Name)
+		}
 		if lag.Trend == api.CatchingUp {
 			p.Text = fmt.Sprintf("%s %s, and is catching up", m.Name, state)
 			p.Action = "Wait. Before you stop another node, run `highlander cluster ok-to-stop` on it."
