@@ -119,8 +119,13 @@ test-realtime: deps build
 	HIGHLANDER_BINARY=$(CURDIR)/bin/highlander go test -tags realtime -count=1 -parallel 2 -timeout 100m \
 	  -run '^TestGapCloses(ByItself|AtTwoStorages)$$' ./test/verify
 
+.PHONY: test-xfs
+test-xfs: deps build
+	HIGHLANDER_BINARY=$(CURDIR)/bin/highlander HIGHLANDER_RELEASE=1 HIGHLANDER_FILE_SYSTEM=xfs \
+	  go test -count=1 -timeout 45m -run 'Disk|Room|FullNode' ./test/faults
+
 test-release: export HIGHLANDER_RELEASE := 1
-test-release: deps exporters test-full test-integration
+test-release: deps exporters test-full test-integration test-xfs
 	scripts/deps podman runc ip man systemctl sudo scp rpm qemu-aarch64
 	cd test/packages && go test -count=1 -timeout 45m ./...
 

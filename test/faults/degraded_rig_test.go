@@ -77,16 +77,39 @@ func (r *degradedRig) growLog(bytes int64) *harness.Source {
 func awaitOutput(t testing.TB, n *harness.Node, command string, status int, texts ...string) {
 	t.Helper()
 	expect.EventuallyWithin(t, 2*time.Minute, fmt.Sprintf("%q from `%s` on %s", texts, command, n.ID), func() error {
-		result := n.Command(strings.Fields(command)...)
-		output := strings.Join(strings.Fields(result.Stdout+result.Stderr), " ")
-		for _, text := range texts {
-			if result.Code != status || !strings.Contains(output, text) {
-				time.Sleep(time.Second)
-				return fmt.Errorf("exit status %d: %s", result.Code, output)
-			}
+		err := matchOutput(t, n, command, status, texts)
+		if err != nil {
+			time.Sleep(time.Second)
 		}
-		t.Logf("%s$ highlander %s\n%s%s", n.ID, command, result.Stdout, result.Stderr)
-		return nil
+		return err
+	})
+}
+
+// checkOutput is awaitOutput with a single attempt.
+func checkOutput(t testing.TB, n *harness.Node, command string, status int, texts ...string) {
+	t.Helper()
+	if err := matchOutput(t, n, command, status, texts); err != nil {
+		t.Fatalf("`%s` on %s: want exit status %d and %q, got %v", command, n.ID, status, texts, err)
+	}
+}
+
+func matchOutput(t testing.TB, n *harness.Node, command string, status int, texts []string) error {
+	result := n.Command(strings.Fields(command)...)
+	output := strings.Join(strings.Fields(result.Stdout+result.Stderr), " ")
+	for _, text := range texts {
+		if result.Code != status || !strings.Contains(output, text) {
+			return fmt.Errorf("exit status %d: %s", result.Code, output)
+		}
+	}
+	t.Logf("%s$ highlander %s\n%s%s", n.ID, command, result.Stdout, result.Stderr)
+	return nil
+}
+
+func (r *degradedRig) awaitEmptyBacklogs() {
+	expect.EventuallyWithin(r.T, 5*time.Minute, "the backlogs to be delivered", func() error {
+		time.Sleep(200 * time.Millisecond)
+		left := r.Destination(realStorage).Backlog.Samples + r.Destination(r.Storage.Name).Backlog.Samples
+		return expect.ErrorUnless(left == 0, "%d samples are left", left)
 	})
 }
 
@@ -94,11 +117,7 @@ func awaitOutput(t testing.TB, n *harness.Node, command string, status int, text
 func (r *degradedRig) finish() {
 	r.wire.Heal()
 	r.StopSources()
-	expect.EventuallyWithin(r.T, 5*time.Minute, "the backlogs to be delivered", func() error {
-		time.Sleep(200 * time.Millisecond)
-		left := r.Destination(realStorage).Backlog.Samples + r.Destination(r.Storage.Name).Backlog.Samples
-		return expect.ErrorUnless(left == 0, "%d samples are left", left)
-	})
+	r.awaitEmptyBacklogs()
 	r.Finish()
 	distinct := map[history.Sample]bool{}
 	for _, s := range r.Log.History().Received {

@@ -17,17 +17,36 @@ import (
 // ownMounts is the environment variable that marks a test process with a mount namespace of its own.
 const ownMounts = "HIGHLANDER_FAULTS_MOUNTS"
 
-// Disk is a small ext4 file system on a loop device. The image of the device lies in a tmpfs, the store. When a test fills the store,
-// writes to the disk fail with an I/O error, as with a dying drive.
+// Disk is a small ext4 or XFS file system on a loop device. The image of the device lies in a tmpfs, the store.
+// When a test fills the store, writes to the disk fail with an I/O error, as with a dying drive.
 type Disk struct {
 	Dir   string
 	t     testing.TB
 	store string // mount point of the tmpfs with the disk's image
+	isXFS bool
 }
 
 // NewDisk mounts an empty file system at dir until the end of the test. The test's process must have a mount namespace of its own, so that
-// the mount cannot outlive the process.
+// the mount cannot outlive the process. The file system is ext4, or XFS with HIGHLANDER_FILE_SYSTEM=xfs.
 func NewDisk(t testing.TB, dir string, mib int) *Disk {
+	t.Helper()
+	if os.Getenv("HIGHLANDER_FILE_SYSTEM") == "xfs" {
+		return NewXFSDisk(t, dir, mib)
+	}
+	return mountDisk(t, dir, mib, "mkfs.ext4", "-q", "-F", "-m", "0")
+}
+
+// NewXFSDisk is NewDisk with XFS. Such a file system has a minimum size, so a file takes the surplus.
+func NewXFSDisk(t testing.TB, dir string, mib int) *Disk {
+	t.Helper()
+	const minimumMiB = 300
+	d := mountDisk(t, dir, mib+minimumMiB, "mkfs.xfs", "-q", "-f")
+	d.isXFS = true
+	expect.NoError(t, fillFileSystem(filepath.Join(dir, "surplus"), dir, int64(mib)<<20))
+	return d
+}
+
+func mountDisk(t testing.TB, dir string, mib int, mkfs string, flags ...string) *Disk {
 	t.Helper()
 	if os.Getenv(ownMounts) == "" {
 		expect.Missing(t, "no mount namespace of its own (root is needed)")
@@ -38,7 +57,7 @@ func NewDisk(t testing.TB, dir string, mib int) *Disk {
 	})
 	err := unix.Mount("tmpfs", d.store, "tmpfs", 0, fmt.Sprintf("size=%dm", mib))
 	err = errors.Join(err, os.MkdirAll(dir, 0o755), os.WriteFile(d.image(), nil, 0o600), os.Truncate(d.image(), int64(mib)<<20))
-	if err := errors.Join(err, runProgram("mkfs.ext4", "-q", "-F", "-m", "0", d.image()), d.mount()); err != nil {
+	if err := errors.Join(err, runProgram(mkfs, append(flags, d.image())...), d.mount()); err != nil {
 		expect.Missing(t, "no loop mounts here: %v", err)
 	}
 	return d
@@ -64,6 +83,10 @@ func (d *Disk) Break() {
 func (d *Disk) Mend() {
 	d.t.Helper()
 	err := errors.Join(os.Remove(filepath.Join(d.store, "ballast")), d.unmount())
+	if d.isXFS { // mounting replays the journal
+		expect.NoError(d.t, err, d.mount())
+		return
+	}
 	var exit *exec.ExitError
 	if check := runProgram("e2fsck", "-fy", d.image()); check != nil && (!errors.As(check, &exit) || exit.ExitCode() > 1) { // 1: corrected
 		err = errors.Join(err, check)
@@ -157,4 +180,21 @@ func fillFileSystem(file, dir string, leave int64) error {
 func (d *Disk) MakeRoom() {
 	d.t.Helper()
 	expect.NoError(d.t, os.Remove(d.fillerFile()))
+}
+
+// Free shrinks the file of Fill by the given number of bytes.
+func (d *Disk) Free(bytes int64) error {
+	info, err := os.Stat(d.fillerFile())
+	if err != nil {
+		return err
+	}
+	return os.Truncate(d.fillerFile(), max(0, info.Size()-bytes))
+}
+
+// IsFull reports whether Fill can take nothing more. XFS keeps a few blocks that it reports as free.
+func (d *Disk) IsFull() bool {
+	if d.isXFS {
+		return d.FreeBytes() < 256<<10
+	}
+	return d.FreeBytes() < 4096
 }

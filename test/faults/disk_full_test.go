@@ -40,7 +40,8 @@ func (r *rig) fillDisk(n *harness.Node) {
 			return err
 		}
 		free := r.disks[n].FreeBytes()
-		return expect.ErrorUnless(spare.Size() == 0 && free < 4096, "%d bytes are free, the spare has %d", free, spare.Size())
+		return expect.ErrorUnless(spare.Size() == 0 && r.disks[n].IsFull(),
+			"%d bytes are free, the spare has %d", free, spare.Size())
 	})
 }
 

@@ -1,11 +1,13 @@
 package faults
 
 import (
-	"errors"
+	"encoding/csv"
 	"net"
 	"net/http"
-	"path/filepath"
+	"net/netip"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,47 +17,105 @@ import (
 	"github.com/highlander-io/highlander/test/harness"
 )
 
-// After a power failure, DNS may start later than HAProxy. n1 and n2 are in DNS, and n3 is only in the hosts file.
-func TestHAProxyFindsNodesWhenDNSStartsLate(t *testing.T) {
-	r := newRig(t)
-	machine := &realServer{t: t, name: "a", space: r.wire.Space("a"), home: t.TempDir()}
-	haproxy := harness.Debian(t, "haproxy", "haproxy")
-	harness.MustRun(t, "cluster", "init", "--dir", machine.home, "n1=n1.test", "n2=n2.test", "n3=n3.test")
-	machine.write("resolv.conf", "nameserver 127.0.0.1\n")
-	machine.write("hosts", r.wire.Space("n3").Addr.String()+" n3.test\n")
-	r.Start()
-	startProxy := func() *harness.Process {
-		const script = `mount --bind "$1/resolv.conf" /etc/resolv.conf && mount --bind "$1/hosts" /etc/hosts && exec "$2" -db -f "$3"`
-		return machine.run(nil, "unshare", "--mount", "sh", "-c", script, "sh", machine.home, haproxy, filepath.Join(machine.home, "haproxy.cfg"))
-	}
-	a := r.Source("a")
-	a.URLs = []string{"http://127.0.0.1:6747/api/v1/write"}
-	reachesEachLeader := func() {
-		for _, n := range r.Nodes {
-			r.MakeLeader(n)
-			expect.Eventually(t, "HAProxy to reach "+n.ID, func() error {
-				response, err := machine.space.Client().Get("http://127.0.0.1:6747/-/leader")
-				if err != nil {
-					return err
-				}
-				return errors.Join(response.Body.Close(), expect.ErrorUnless(response.StatusCode == http.StatusOK, "%s", response.Status))
-			})
-			a.Burst(5)
-		}
-	}
-	proxy := startProxy()
-	time.Sleep(5 * time.Second)
-	r.serveDNS(machine.space, "n1", "n2")
-	reachesEachLeader()
-
-	proxy.Kill()
-	startProxy() // now both lines of n1 and n2 get an address
-	reachesEachLeader()
-	r.Finish()
+// proxyMachine is a sender's machine with the HAProxy file of `cluster init`, and with its own /etc.
+type proxyMachine struct {
+	*realServer
+	source *harness.Source
 }
 
-// serveDNS resolves NODE.test for the given nodes, on the loopback address of a space.
-func (r *rig) serveDNS(space *Space, nodes ...string) {
+func (r *rig) newProxyMachine(t *testing.T, nodes ...string) proxyMachine {
+	m := proxyMachine{&realServer{t: t, name: "a", space: r.wire.Space("a"), home: t.TempDir()}, r.Source("a")}
+	harness.MustRun(r.T, append([]string{"cluster", "init", "--dir", m.home}, nodes...)...)
+	m.source.URLs = []string{"http://127.0.0.1:6747/api/v1/write"}
+	m.write("nsswitch.conf", "hosts: files dns\n")
+	return m
+}
+
+func (m proxyMachine) startProxy() *harness.Process {
+	const script = `mount --bind "$1" /etc && exec "$2" -db -f /etc/haproxy.cfg`
+	return m.run(nil, "unshare", "--mount", "sh", "-c", script, "sh", m.home, harness.Debian(m.t, "haproxy", "haproxy"))
+}
+
+func (m proxyMachine) checkReachesEachLeader(r *rig) {
+	for _, n := range r.Nodes {
+		r.MakeLeader(n)
+		expect.EventuallyWithin(m.t, 90*time.Second, "HAProxy to reach "+n.ID, func() error {
+			response, err := m.space.Client().Get("http://127.0.0.1:6747/-/leader")
+			if err != nil {
+				return err
+			}
+			defer response.Body.Close()
+			return expect.ErrorUnless(response.StatusCode == http.StatusOK, "%s", response.Status)
+		})
+		m.source.Burst(5)
+	}
+}
+
+// countRetries returns how often HAProxy has retried or redispatched a connection to the leader.
+func (m proxyMachine) countRetries() string {
+	response := expect.Value(m.space.Client().Get("http://127.0.0.1:6748/;csv"))
+	defer response.Body.Close()
+	rows := expect.Value(csv.NewReader(response.Body).ReadAll())
+	row := rows[slices.IndexFunc(rows, func(row []string) bool { return row[0] == "last_leader" && row[1] == "BACKEND" })]
+	return row[slices.Index(rows[0], "wretr")] + "+" + row[slices.Index(rows[0], "wredis")]
+}
+
+func TestHAProxyForAddressesNeedsNoResolvConf(t *testing.T) {
+	r := newDegradedRig(t)
+	m := r.newProxyMachine(t, "n1=10.77.0.1", "n2=10.77.0.2", "n3=10.77.0.3")
+	r.start()
+	m.startProxy()
+	m.checkReachesEachLeader(r.rig)
+	r.finish()
+}
+
+// After a power failure, DNS may start later than HAProxy. n1 and n2 are in DNS, also with unreachable IPv6 addresses,
+// and n3 is only in the hosts file.
+func TestHAProxyFindsNodesWhenDNSStartsLate(t *testing.T) {
+	r := newDegradedRig(t)
+	m := r.newProxyMachine(t, "n1=n1.test", "n2=n2.test", "n3=n3.test")
+	m.write("resolv.conf", "nameserver 127.0.0.1\n")
+	m.write("hosts", r.wire.Space("n3").Addr.String()+" n3.test\n")
+	r.start()
+	proxy := m.startProxy()
+	time.Sleep(5 * time.Second)
+	r.serveDNS(m.space, netip.MustParseAddr("fd00::1"), "n1", "n2")
+	m.checkReachesEachLeader(r.rig)
+
+	proxy.Kill()
+	m.startProxy() // now both lines of n1 and n2 get an address
+	m.checkReachesEachLeader(r.rig)
+	r.finish()
+}
+
+// At startup, HAProxy has resolved n1.test to an address that no machine has any more.
+func TestHAProxyFollowsANewAddressWithFewQueries(t *testing.T) {
+	r := newDegradedRig(t)
+	m := r.newProxyMachine(t, "n1=n1.test", "n2=n2.test", "n3=n3.test")
+	m.write("resolv.conf", "nameserver 127.0.0.1\n")
+	m.write("hosts", "10.77.0.99 n1.test\n")
+	queries := r.serveDNS(m.space, netip.Addr{}, "n1", "n2", "n3")
+	r.start()
+	m.startProxy()
+	m.source.Burst(1)
+	time.Sleep(5 * time.Second)
+	retries, began := m.countRetries(), time.Now()
+	queries.Store(0)
+	m.source.Burst(10)
+	t.Logf("ten writes took %s", time.Since(began))
+	time.Sleep(time.Minute - time.Since(began))
+	perMinute := float64(queries.Load()) / time.Since(began).Minutes()
+	t.Logf("%.0f DNS queries per minute", perMinute)
+	if after := m.countRetries(); after != retries || perMinute > 20 {
+		t.Errorf("want at most 20 queries per minute, and no retries; those went from %s to %s", retries, after)
+	}
+	r.finish()
+}
+
+// serveDNS resolves NODE.test for the given nodes, on the loopback address of a space, and counts the queries.
+// If ipv6 is valid, all names also have that address.
+func (r *rig) serveDNS(space *Space, ipv6 netip.Addr, nodes ...string) *atomic.Int64 {
+	var queries atomic.Int64
 	var conn net.PacketConn
 	expect.NoError(r.T, space.runInside(func() (err error) {
 		conn, err = net.ListenPacket("udp", "127.0.0.1:53")
@@ -70,6 +130,7 @@ func (r *rig) serveDNS(space *Space, nodes ...string) {
 			if err != nil || m.Unpack(packet[:size]) != nil {
 				return
 			}
+			queries.Add(1)
 			m.Response, m.RecursionAvailable, m.RCode, m.Additionals = true, true, dnsmessage.RCodeNameError, nil
 			for _, node := range nodes {
 				q := m.Questions[0]
@@ -77,6 +138,12 @@ func (r *rig) serveDNS(space *Space, nodes ...string) {
 					continue
 				}
 				m.RCode = dnsmessage.RCodeSuccess
+				if q.Type == dnsmessage.TypeAAAA && ipv6.IsValid() {
+					m.Answers = []dnsmessage.Resource{{
+						Header: dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class, TTL: 60},
+						Body:   &dnsmessage.AAAAResource{AAAA: ipv6.As16()},
+					}}
+				}
 				if q.Type == dnsmessage.TypeA {
 					m.Answers = []dnsmessage.Resource{{
 						Header: dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class, TTL: 60},
@@ -87,4 +154,5 @@ func (r *rig) serveDNS(space *Space, nodes ...string) {
 			_, _ = conn.WriteTo(expect.Value(m.Pack()), from)
 		}
 	}()
+	return &queries
 }

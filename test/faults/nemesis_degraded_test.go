@@ -3,6 +3,7 @@ package faults
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/highlander-io/highlander/test/expect"
@@ -23,9 +24,44 @@ var degradations = []struct {
 	{"filled disk", func(n *nemesis, v *harness.Node) {
 		expect.NoError(n.T, n.disks[v].Fill(int64(n.rand.IntN(2))<<21))
 	}},
+	{"gradually filled disk", (*nemesis).fillGradually},
+	{"partly freed disk", func(n *nemesis, v *harness.Node) {
+		expect.NoError(n.T, n.disks[v].Fill(0))
+		for range 2 + n.rand.IntN(5) {
+			n.waitRandomly(500, 2000)
+			expect.NoError(n.T, n.disks[v].Free(4<<20))
+		}
+	}},
+	{"cut link", func(n *nemesis, v *harness.Node) {
+		other := n.Others(v)[n.rand.IntN(len(n.Nodes)-1)]
+		n.trace = append(n.trace, "to "+other.ID)
+		n.wire.SetBetween([]string{v.ID}, []string{other.ID}, Link{Cut: true})
+	}},
 	{"blocked uplink", func(n *nemesis, v *harness.Node) {
 		n.wire.SetBetween([]string{v.ID}, []string{"lts"}, Link{Cut: true})
 	}},
+}
+
+// fillGradually takes a node's disk from above storage.min_free_bytes to well below it. The backlog is smaller than
+// any shortage, so no drop is justified.
+func (n *nemesis) fillGradually(v *harness.Node) {
+	for free, last := int64(38<<20), int64(n.rand.IntN(24))<<20; free >= last; free -= 1 << 20 {
+		expect.NoError(n.T, n.disks[v].Fill(free))
+		n.waitRandomly(100, 500)
+	}
+}
+
+// freeGradually gives the space of all filled disks back in steps.
+func (n *nemesis) freeGradually() {
+	for _, v := range n.Nodes {
+		disk := n.disks[v]
+		expect.NoError(n.T, disk.Fill(disk.FreeBytes())) // Free and MakeRoom expect the file
+		for step := 0; step < 30 && disk.FreeBytes() < 40<<20; step++ {
+			expect.NoError(n.T, disk.Free(2<<20))
+			time.Sleep(300 * time.Millisecond)
+		}
+		disk.MakeRoom()
+	}
 }
 
 // prepareDegradation gives each node a disk that can be filled. A wrong decision about such a disk would drop samples.
@@ -54,22 +90,23 @@ func (n *nemesis) degradeAndOperate() {
 	}
 	n.waitRandomly(2000, 15000)
 	v := n.randomVictim()
-	isAllowed := v.Command("cluster", "ok-to-stop").Code == 0
-	if !isAllowed { // the operator turns to the degraded node, and asks another one about it
-		n.noteFault("not ok to stop", v.ID)
+	answer := v.Command("cluster", "ok-to-stop")
+	if answer.Code != 0 { // the operator turns to the degraded node, and asks another one about it
+		n.noteFault("not ok to stop", v.ID+": "+answer.Stderr)
 		v = victim
-		isAllowed = n.Others(v)[0].Command("cluster", "ok-to-stop", v.ID).Code == 0
+		answer = n.Others(v)[0].Command("cluster", "ok-to-stop", v.ID)
 	}
-	if isAllowed {
+	if strings.Contains(answer.Stdout, "rejected anyway") {
+		n.noteFault("restart with a full log", v.ID)
+		v.Stop()
+		v.Start()
+	} else if answer.Code == 0 {
 		n.operateOn(v)
 	}
 	n.wire.Heal()
+	n.freeGradually()
 	n.Storage.Down()
 	n.Storage.Up()
-	for _, disk := range n.disks {
-		expect.NoError(n.T, disk.Fill(disk.FreeBytes())) // MakeRoom expects the file
-		disk.MakeRoom()
-	}
 	n.awaitRecovery(v)
 }
 
