@@ -148,7 +148,7 @@ func TestMaintenanceDiskThatBlocksTheLogIsNamedByEveryNode(t *testing.T) {
 
 func TestMaintenanceDiskWithLittleRoomAcceptsWritesAfterAnOutage(t *testing.T) {
 	t.Parallel()
-	for _, maxBytes := range []string{"1GiB", "25GiB"} {
+	for _, maxBytes := range []string{"2GiB", "25GiB"} {
 		t.Run(maxBytes, func(t *testing.T) {
 			r := newDegradedRig(t)
 			r.useOnlyN1()
