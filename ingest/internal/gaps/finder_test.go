@@ -138,6 +138,15 @@ func TestFinder(t *testing.T) {
 			s.scrape("up", 70, 120, 10)
 			s.waitUntil(262)
 		}},
+		"a site sends the backlogs of twelve outages last": {want: "", play: func(s *site) {
+			for i := range int64(13) {
+				s.scrape("up", 400*i, 400*i+200, 10)
+			}
+			for i := range int64(12) {
+				s.scrape("up", 400*i+210, 400*i+390, 10)
+			}
+			s.scrape("up", 5010, 5100, 10)
+		}},
 		"the node's clock is behind for a while": {want: "", play: func(s *site) {
 			s.scrape("up", 0, 60, 10)
 			for at := int64(70); at < 300; at += 10 {
