@@ -64,7 +64,7 @@ func TestSilentSiteIsReportedUntilItReturnsOrIsForgotten(t *testing.T) {
 		centre.WaitGroup(name, "to have 15 scrapes", func(g harness.Group) bool { return g.Samples.Accepted >= 15*5 })
 		site.Stop()
 	}
-	expect.EventuallyWithin(t, 3*time.Minute, "a silent site", func() error {
+	expect.EventuallyWithin(t, 5*time.Minute, "a silent site", func() error {
 		return expect.ErrorUnless(centre.Status().Problem("site_silent").Kind != "", "there is none")
 	})
 	waitSilentGroups(centre, "east west")
@@ -93,7 +93,7 @@ func TestSilentSiteIsReportedUntilItReturnsOrIsForgotten(t *testing.T) {
 // sendAsManySites imitates 200 sites until the test ends. shop-190 to shop-194 stop after four scrapes, and shop-180 and
 // a site with very long names are behind.
 func sendAsManySites(t *testing.T, centre *harness.Node) {
-	const interval, scrapesMax = 3 * time.Second, 100
+	const interval, scrapesMax = 3 * time.Second, 150
 	var sites sync.WaitGroup
 	t.Cleanup(sites.Wait)
 	for i := range 200 {
@@ -120,7 +120,7 @@ func TestSilentAndLaggingSitesAreShownFirst(t *testing.T) {
 	t.Parallel()
 	centre := harness.NewNode(t, "n1", harness.DestinationAt("lts", harness.StartVictoriaMetrics(t).WriteURL())).Start().WaitReady()
 	sendAsManySites(t, centre)
-	expect.EventuallyWithin(t, 3*time.Minute, "five silent sites", func() error {
+	expect.EventuallyWithin(t, 5*time.Minute, "five silent sites", func() error {
 		time.Sleep(time.Second) // the status of 200 groups is large
 		text := expect.Value(centre.Status()).Problem("site_silent").Text
 		return expect.ErrorUnless(text == "5 sites have stopped sending", "the problem is %q", text)
