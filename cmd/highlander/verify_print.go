@@ -231,8 +231,9 @@ func (r *comparison) printAdvice(report *verify.Report, refill string) {
 		return found
 	}
 	if report.WaitsIn(verify.Central) {
-		r.say("The destination %s is a highlander, and may still hold these samples, so refill does not send them. To see "+
-			"why they are waiting, run `highlander status` there.", r.destination)
+		r.say("The destination %s is a highlander, and may still hold these samples, so refill does not send them. "+
+			"Either one of its destinations has not received them, or it is not responding: run `highlander status` there. "+
+			"If they will never reach this storage, run refill with --assume-lost.", r.destination)
 	}
 	if report.WaitsIn(verify.UnknownBuffer) {
 		r.say("The storage does not show the latest scrapes that %s has acknowledged. A buffer such as vmagent may still hold "+

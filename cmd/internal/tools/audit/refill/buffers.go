@@ -44,8 +44,9 @@ func (r *Run) undecidedHoles(tenant, group string) (holes []compare.Period) {
 func (r *Run) explainTransit(scope verify.Scope, plans []*verify.Plan) string {
 	switch bufferOf(scope, plans) {
 	case verify.Central:
-		return fmt.Sprintf("Waiting: %s is a highlander, and may still hold samples of these periods; run `highlander status` "+
-			"there", r.Destination)
+		return fmt.Sprintf("Waiting: %s is a highlander, and may still hold samples of these periods, because "+
+			"one of its destinations has not received them or because it is not responding; run `highlander status` "+
+			"there, and if they will never reach this storage, add --assume-lost", r.Destination)
 	case verify.UnknownBuffer:
 		if r.backlog.IsStalled() {
 			return r.explainBacklog()
