@@ -75,7 +75,9 @@ func startNewVictoriaMetrics(t *testing.T) storage {
 	return storage{write: "http://" + web + "/api/v1/write", query: "http://" + web, hasHistograms: true, isSplitting: true}
 }
 
-func startCortex(t *testing.T) storage {
+func startCortex(t *testing.T) storage { return startCortexWith(t) }
+
+func startCortexWith(t *testing.T, args ...string) storage {
 	home, port := t.TempDir(), harness.FreePort()
 	ring := harness.Map{"kvstore": harness.Map{"store": "inmemory"}, "replication_factor": 1}
 	file := writeJSON(t, home, "cortex.yml", harness.Map{
@@ -96,7 +98,8 @@ func startCortex(t *testing.T) storage {
 		"querier": harness.Map{"active_query_tracker_dir": home + "/queries"},
 	})
 	url := "http://127.0.0.1:" + strconv.Itoa(port)
-	harness.StartServer(t, "cortex", url+"/ready", nil, os.Getenv("HIGHLANDER_VERIFY_CORTEX"), "-config.file="+file)
+	harness.StartServer(t, "cortex", url+"/ready", nil, os.Getenv("HIGHLANDER_VERIFY_CORTEX"),
+		append(args, "-config.file="+file)...)
 	return storage{write: url + "/api/v1/push", query: url + "/prometheus", hasHistograms: true}
 }
 
