@@ -30,7 +30,8 @@
 //   - EGR-2: a dead letter is committed before the cursor passes its batches.
 //   - EGR-3: each series of a group is delivered in the order of the log. Requests that are sent side by side are known, by their
 //     hashes, to hold different series. Only newest_first changes that, see EGR-13.
-//   - EGR-4: the lease is checked immediately before each send, and the end of leadership cancels the requests in flight.
+//   - EGR-4: the lease is checked immediately before each send and after a wait for a connection, and the end of
+//     leadership cancels the requests in flight.
 //   - EGR-5: what was sent and is not yet committed is at most cursor.UncommittedMax stored bytes, or two regrouped windows.
 //   - EGR-6: a cursor command applies only if its From is the cursor. One with an uncertain outcome is proposed again unchanged. A few
 //     entries that are no batches cause no cursor command. Otherwise each cursor command would cause the next one.
@@ -50,6 +51,8 @@
 //   - EGR-14: a live request never waits at the gate for one of another lane, and the other lanes always have one between them.
 //   - EGR-15: a late batch is sent only after all earlier batches of its group, and no live sample waits for it or shares a request
 //     with it. Its refusal marks no series for the other lanes, and makes no dead letter.
+//   - EGR-16: a sample counts as too old without being sent only below its group's floor (send/floor.go). The log then
+//     holds it, and a replay has no floor.
 //
 // DECISIONS.md has the reasons.
 package egress

@@ -48,6 +48,7 @@ var fallback = Answer{Outcome: Retry, Text: "falling back to Snappy", IsWithheld
 // Snappy but fails in the compact encoding, neither the link nor the size can be the cause.
 func (c *Client) checkCompact(ctx context.Context, like Request) (a Answer) {
 	empty := Request{Tenant: like.Tenant, Protocol: wire.V1, Compact: true, Patience: like.Patience}
+	empty.OnSilence = like.OnSilence
 	encoded, err := compact.NewSession(0).Encode(nil)
 	if err != nil {
 		return Answer{Outcome: Retry, Text: errorText(err)}

@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
@@ -18,9 +19,10 @@ type Link struct {
 	Loss   float64 // share of packets that get lost, 0 to 1
 	Delay  time.Duration
 	Jitter time.Duration // longest random addition to Delay; packets stay in order
-	// BytesPerSecond is the speed of the link; zero: no limit. Its buffer holds the packets of bufferTime.
+	// BytesPerSecond is the speed of the link; zero: no limit. Its buffer holds the packets of Buffer.
 	BytesPerSecond int
-	PacketMax      int // larger packets vanish without an ICMP message; zero: no limit
+	Buffer         time.Duration // zero: bufferTime
+	PacketMax      int           // larger packets vanish without an ICMP message; zero: no limit
 }
 
 // bufferTime is how long a packet may wait for a link with a speed. Further packets are dropped.
@@ -144,7 +146,7 @@ func (w *Wire) queuePacket(l *linkQueue, data []byte) {
 	due := time.Now()
 	if link.BytesPerSecond > 0 {
 		wait := max(l.free.Sub(due), 0)
-		if wait > bufferTime {
+		if wait > cmp.Or(link.Buffer, bufferTime) {
 			return
 		}
 		due = due.Add(wait + time.Duration(len(data))*time.Second/time.Duration(link.BytesPerSecond))
