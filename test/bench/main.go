@@ -31,6 +31,7 @@ type options struct {
 	series      int
 	programs    string
 	stretch     string
+	congested   congestedOptions
 }
 
 // seriesRows has the numbers of series with which a scenario runs, one after the other.
@@ -50,7 +51,7 @@ func main() {
 	var o options
 	var binary, scenarios string
 	flag.StringVar(&binary, "highlander", "", "the binary; built if empty")
-	flag.StringVar(&scenarios, "scenarios", "servers,idle,disk,drain,large,cpu,standby,backlog,joiner,far,refused,outage,lasting,link,fills,single,pair,pairs,most,sizes,site,lossy,compact,compact-backlog,compact-cost,apart,failover,regroup,million,overload,slow,verify,refill", "which to run")
+	flag.StringVar(&scenarios, "scenarios", "servers,idle,disk,drain,large,cpu,standby,backlog,joiner,far,refused,outage,lasting,link,fills,single,pair,pairs,most,sizes,site,lossy,congested,zstd,compact,compact-backlog,compact-cost,apart,failover,regroup,million,overload,slow,verify,refill", "which to run")
 	flag.IntVar(&o.rounds, "rounds", 3, "rounds of the comparison")
 	flag.IntVar(&o.requests, "requests", 1000, "requests of a run of the comparison, 2000 samples each")
 	flag.IntVar(&o.pace, "pace", 200, "requests per second of each source of a pair, beside a standby")
@@ -62,10 +63,11 @@ func main() {
 	flag.IntVar(&o.rate, "rate", 150_000, "samples per second of each source of the lasting pair")
 	flag.DurationVar(&o.lasting, "lasting", 10*time.Minute, "how long the scenarios lasting and apart send")
 	flag.IntVar(&o.series, "series", 0, "series in cpu, most, far, outage and refused, from 2000 to 2000000; 0: a row for several numbers")
-	flag.StringVar(&o.programs, "programs", "", `who runs in servers, large, cpu, far, outage, refused, most, regroup, million and failover, such as "vmagent;standalone"; empty: all`)
+	flag.StringVar(&o.programs, "programs", "", `who runs in servers, large, cpu, far, outage, refused, most, regroup, million, congested and failover, such as "vmagent;standalone"; empty: all`)
 	flag.StringVar(&o.congestion, "congestion", "cubic", "TCP's congestion control in the scenarios lossy and apart")
 	flag.StringVar(&o.stretch, "stretch", "1,10", "how many days verify compares, and how many hours refill sends; a row for each")
 	o.link.defineFlags()
+	o.congested.defineFlags()
 	flag.Parse()
 	os.Exit(harness.OnStage(func(s *harness.Stage) {
 		if binary != "" {
@@ -77,9 +79,10 @@ func main() {
 				"servers": measureRealPair, "idle": measureIdle, "disk": measureDisk, "drain": measureDrain, "large": measureLargePair,
 				"overload": measureOverload, "slow": measureSlowJob, "regroup": measureRegrouping, "million": measureMillion,
 				"compact": measureCompactLive, "compact-backlog": measureCompactBacklog, "compact-cost": measureCompactCost,
+				"congested": measureCongestedLink, "zstd": measureZstdLive,
 				"lossy": measureLossyLink, "apart": measureNodesApart, "failover": measureFailover, "verify": measureVerify, "refill": measureRefill}[scenario]
 			if !ok {
-				s.Fatalf("unknown scenario %q: want servers, idle, disk, drain, large, cpu, standby, backlog, joiner, far, refused, outage, lasting, link, fills, single, pair, pairs, most, sizes, site, lossy, compact, compact-backlog, compact-cost, apart, failover, regroup, million, overload, slow, verify or refill", scenario)
+				s.Fatalf("unknown scenario %q: want servers, idle, disk, drain, large, cpu, standby, backlog, joiner, far, refused, outage, lasting, link, fills, single, pair, pairs, most, sizes, site, lossy, congested, zstd, compact, compact-backlog, compact-cost, apart, failover, regroup, million, overload, slow, verify or refill", scenario)
 			}
 			rows := seriesRows[scenario]
 			if o.series > 0 || rows == nil {
