@@ -43,6 +43,8 @@ func drawWorld(t testing.TB, seed uint64) *world {
 	case !w.isOrdinary:
 		w.script = w.causeRandomFaults
 		w.lasting = w.drawLastingFault(k)
+	case w.mayHaveLongOutage(k):
+		w.script = w.causeLongOutage
 	case w.oneIn(4):
 		mayLackFills = true
 	case w.oneIn(4):
