@@ -15,10 +15,15 @@ func (o *outcome) checkDelivered(g *group) (isWhole bool) {
 	if o.hasRefusedLateBatches(g) {
 		o.excused[noWindow]++
 	}
+	hasExpired := false
 	for key := range g.series {
 		for _, p := range o.dueAtStorage(g, key) {
 			at := momentOf(p.time)
 			if isShifted := at < 0 || at > o.end+30*time.Minute; isShifted || o.stored.has(key, p) {
+				continue
+			}
+			if o.hasExpired(key, p) { // checkGaps demands that the period is listed
+				hasExpired = true
 				continue
 			}
 			if refused[o.acceptedAt(key, p)] {
@@ -39,7 +44,7 @@ func (o *outcome) checkDelivered(g *group) (isWhole bool) {
 		o.failUnless(o.excuseForUndelivered(g, len(lacking)), kindUndelivered, g, first,
 			"%d are missing, first %s; dead letters %d, dropped %v", missing, example, o.counters.DeadLetter, o.counters.Dropped)
 	}
-	return missing == 0
+	return missing == 0 && !hasExpired
 }
 
 // acceptedAt returns when the log accepted a sample, or the end of time.
