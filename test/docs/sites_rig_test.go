@@ -140,12 +140,16 @@ type remoteSite struct {
 
 // newSite prepares a site that writes to one central node. It starts no process.
 func (c *centre) newSite(name string, to *harness.Node, program string) *remoteSite {
+	return c.newSiteWith(name, to, program, 20, badlink.Options{BytesPerSecond: 250_000})
+}
+
+func (c *centre) newSiteWith(name string, to *harness.Node, program string, series int, o badlink.Options) *remoteSite {
 	s := &remoteSite{name: name, node: harness.NewNode(c.t, name)}
 	s.Cluster = harness.ClusterOf(c.t, s.node)
 	s.node.Program = program
-	s.link = badlink.Start(c.t, to.Web, badlink.Options{BytesPerSecond: 250_000})
+	s.link = badlink.Start(c.t, to.Web, o)
 	scrapes := fmt.Sprintf("scrape_configs: [{job_name: clock, scrape_interval: %ds, static_configs: [{targets: [%q]}]}]\n",
-		scrapeSeconds, harness.StartExporter(c.t, 20).Address)
+		scrapeSeconds, harness.StartExporter(c.t, series).Address)
 	newServer := func(replica string) *guideServer {
 		return c.newServer(name+"-"+replica, scrapes+c.block("site-prometheus",
 			"highlander.east.example:6745", s.node.Web, "east", name, "__replica__: a", "__replica__: "+replica))

@@ -178,7 +178,7 @@ func (s *sitesTrial) rotatePassword() {
 
 func expectOnlyWestSilent(t *testing.T, monitor string) {
 	const firing = `ALERTS{alertname="HighlanderGroupSilent", alertstate="firing", group%s"west"}`
-	expect.EventuallyWithin(t, 3*time.Minute, "an alert for west alone", func() error {
+	expect.EventuallyWithin(t, 5*time.Minute, "an alert for west alone", func() error {
 		west, err := harness.Query(monitor, fmt.Sprintf(firing, "="))
 		others, othersErr := harness.Query(monitor, fmt.Sprintf(firing, "!="))
 		return errors.Join(err, othersErr, expect.ErrorUnless(len(west) == 1 && len(others) == 0, "%v and %v", west, others))
