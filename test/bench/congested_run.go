@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"log"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -70,7 +70,7 @@ func startCongestedRun(s *harness.Stage, sender, congestion string) *congestedRu
 
 // startProxy terminates TLS and counts connections. With onlySnappy, the target does not look like VictoriaMetrics.
 func (r *congestedRun) startProxy(target string, onlySnappy bool) {
-	space, quiet := r.wire.Space("storage"), log.New(io.Discard, "", 0)
+	space, quiet := r.wire.Space("storage"), slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: target})
 	proxy.ErrorLog = quiet
 	proxy.ModifyResponse = func(response *http.Response) error {
