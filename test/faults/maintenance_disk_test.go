@@ -227,3 +227,24 @@ func TestMaintenanceDiskIsChangedUnderThePackagedUnit(t *testing.T) {
 		return errors.Join(err, expect.ErrorUnless(!strings.Contains(status, "storage_path_overridden"), "%s", status))
 	})
 }
+
+func TestMaintenanceDiskThatIsIgnoredKeepsRefusedSamples(t *testing.T) {
+	r := newDegradedRig(t)
+	r.SetDestinations(r.realDestination())
+	r.Set("storage", "retention", "7d")
+	disk := r.startWithDisk()
+	r.Source("live", r.n1).Burst(1)
+	r.WaitDrained(realStorage)
+	expect.NoError(t, disk.Fill(55<<20))
+	r.awaitIgnored()
+	old := r.Source("old", r.n1)
+	old.Group = "old"
+	old.Series, old.Padding, old.Ahead = 250, 2000, -3*time.Hour
+	for range 20 {
+		old.Burst(1)
+		time.Sleep(time.Second)
+	}
+	r.WaitDrained(realStorage)
+	expect.Equal(t, "refused samples", r.dropped(), 5000)
+	expect.Equal(t, "held samples", expect.Value(r.n1.Metrics()).Sum("highlander_destination_held_samples"), 5000)
+}
