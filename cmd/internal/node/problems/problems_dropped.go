@@ -95,7 +95,9 @@ func (l *Observation) quoteStorage(destination, reason string) string {
 // problem. Such refusals are normal for a moment after a change of leader.
 const outOfOrderAfter = 10 * time.Minute
 
-const outOfOrderAdvice = "The storage's log names the series. Usually two groups or two targets send the same labels."
+const outOfOrderAdvice = "The storage's log names the series. " +
+	"Usually two groups or two targets send the same labels. " +
+	"If an exporter sets old timestamps, the storage needs an out-of-order window."
 
 const refusedAdvice = "Fix or drop the refused series: `highlander dead-letter list` shows what the storage says."
 
