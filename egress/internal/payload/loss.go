@@ -40,10 +40,13 @@ func (a *Account) Join(next *Account) {
 
 // recordCut records that the samples before a time are dropped. Lost uses that to report only the beginning of the
 // account's period as missing.
-func (a *Account) recordCut(before int64) {
+func (a *Account) recordCut(before int64, samples uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.cutBefore = max(a.cutBefore, before)
+	if before > a.Period.From {
+		a.cutSamples += samples
+	}
 }
 
 // Lost returns the period for which the account's samples did not reach the destination, and the most frequent drop
@@ -61,7 +64,8 @@ func (a *Account) Lost() (p fsm.Period, cause string) {
 	}
 	p = a.Period
 	isMost := all > a.Tally.Delivered
-	if a.Tally.Delivered > 0 && a.cutBefore > p.From && (isMost || a.cutBefore > a.firstNewest) {
+	resumesAtCut := a.Tally.Delivered > 0 && a.Tally.Delivered+a.cutSamples >= all // most of the rest was delivered
+	if resumesAtCut && a.cutBefore > p.From && (isMost || a.cutBefore > a.firstNewest) {
 		p.To = min(p.To, a.cutBefore-1)
 	} else if !isMost {
 		cause = ""
