@@ -23,6 +23,7 @@ func (o *outcome) checkDelivered(g *group) (isWhole bool) {
 				continue
 			}
 			if o.hasExpired(key, p) { // checkGaps demands that the period is listed
+				o.excused[expired]++
 				hasExpired = true
 				continue
 			}

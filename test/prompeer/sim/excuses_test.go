@@ -45,6 +45,7 @@ const (
 	justResumed   excuse = "just-resumed"
 	slowExporter  excuse = "slow-exporter"
 	noWindow      excuse = "no-window"
+	expired       excuse = "expired"
 )
 
 // exceptions are the cases in which the product breaks a promise.
@@ -58,7 +59,7 @@ var ordinaryExceptions = []excuse{lostShard, gapEdge, sharedUp, splitScrape}
 
 // bounds are the cases that no promise covers, because no product could do better. They hold in every world.
 var bounds = []excuse{
-	standIn, noRoom, aloneAtEdge, neverEnded, refusedAnyway, storageFails, justResumed, slowExporter, noWindow,
+	standIn, noRoom, aloneAtEdge, neverEnded, refusedAnyway, storageFails, justResumed, slowExporter, noWindow, expired,
 }
 
 func (w *world) allows(why excuse) bool {

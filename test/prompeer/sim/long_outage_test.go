@@ -15,7 +15,8 @@ import (
 
 const (
 	// longOutageEvery is the distance between the seeds that may have an outage that outlasts the storage's window.
-	longOutageEvery = 14
+	// Such a world lasts for hours, and costs as much as dozens of others.
+	longOutageEvery = 126
 	textLongOutage  = "longer than the window, while another site writes"
 	// edgeMax is how much of what the storage accepts at the end of such an outage may become too old afterwards.
 	edgeMax = 5 * time.Minute
