@@ -41,7 +41,11 @@ func findSourcesDiffer(l *Observation, report func(api.Problem)) {
 }
 
 const unrelatedSourcesAdvice = "Give each server, shard or site its own group, with highlander_group in the URL. If they are a pair, " +
-	"configure the label that tells them apart as replica in sources.labels." + queueWarning
+	"configure the label that tells them apart as replica in sources.labels." + ownLabelAdvice + queueWarning
+
+// ownLabelAdvice follows any advice to split a group. A group name in the URL is not stored, so two shards with the
+// same external labels would write their partial rule results to the same series.
+const ownLabelAdvice = " Separate groups also need different external labels, or the storage mixes their rule results."
 
 // hasUnnamedSenders reports whether several senders without names write to a group. A conflict without a Source means
 // that they send from different addresses, each of which counts as a source.
@@ -96,11 +100,12 @@ func (l *Observation) describeUnrelatedSources(f *ingest.FillStatus) api.Problem
 			GroupText(f.Group))
 		p.Action = "If a label tells the servers of a pair apart, configure it as replica in sources.labels. If they are not a pair, " +
 			"for example because a target's own cluster label puts two sites into one group, give each its own group, with " +
-			"highlander_group in the URL." + queueWarning
+			"highlander_group in the URL." + ownLabelAdvice + queueWarning
 	default:
 		p.Text = fmt.Sprintf("The sources of %s scrape different targets", GroupText(f.Group))
 		p.Action = "If they are shards or sites, give each its own group, with highlander_group in the URL. Do the same if " +
-			"a target's own cluster label puts them into one group. If they are a pair, compare their Targets pages." + queueWarning
+			"a target's own cluster label puts them into one group. If they are a pair, compare their Targets pages." +
+			ownLabelAdvice + queueWarning
 	}
 	var details []string
 	for _, lack := range f.Lacks[:min(len(f.Lacks), 4)] {
@@ -167,8 +172,8 @@ func findStandbyWithheld(l *Observation, report func(api.Problem)) {
 			Text: fmt.Sprintf("Old samples of %s in %s were not stored. They are lost unless that source is a replica of "+
 				"another one, which highlander could not determine", text.Name(cut.Source), GroupText(group)),
 			Detail: text.Count(cut.Samples, "sample"),
-			Action: "If the sources are not a pair, give each its own group, with highlander_group in the URL. " +
-				"Then send that period again." + queueWarning,
+			Action: "If the sources are not a pair, give each its own group, with highlander_group in the URL." +
+				ownLabelAdvice + " Then send that period again." + queueWarning,
 		})
 	}
 	for i := range l.Fills {
@@ -196,7 +201,7 @@ func findStandbyWithheld(l *Observation, report func(api.Problem)) {
 // stored or discarded; they are one server behind several addresses; or they look like a pair.
 func (l *Observation) describeUnnamedSenders(group fsm.GroupID, current string) (effect, action string) {
 	const ownGroups = "Give each server its own group: add ?highlander_group=NAME&highlander_source=a to its remote_write url." +
-		queueWarning
+		ownLabelAdvice + queueWarning
 	const pairStoredTwice = "If two of them are a pair, their samples are stored twice"
 	treated := "they are treated as sources of " + GroupText(group)
 	switch f := l.fillsOf(group); {
