@@ -91,10 +91,11 @@ local labelVariable(name, label, selector) =
   variable(name, label, 'query', 'label_values(highlander_build_info%s, %s)' % [selector, name], { datasource: datasource, refresh: 2, sort: 1 });
 
 // once takes one node's value of a metric that is the same on all nodes. It names the labels to keep, because nodes can
-// differ in any others, such as pod.
+// differ in any others, such as pod. With instance among the labels, it takes each node's own value once, even if
+// several Prometheus shards scrape that node.
 local once(labels, expr) = 'max by (cluster, namespace, job, %s) (%s)' % [labels, expr];
 
-// rateOnce is the rate of a counter that is the same on all nodes.
+// rateOnce is the rate of a counter, taken once in the same way.
 local rateOnce(labels, metric) = once(labels, 'rate(%s{$S}[$__rate_interval])' % metric);
 
 // A counter with the label reason begins with its first event, which rate() and increase() do not see. So a series that is
@@ -195,7 +196,7 @@ local never = 1e9;
               empty='none was filled',
               description='Samples of a standby that were stored because the current source had missed them.'),
         graph('Scrapes that no source had',
-              [q('sum(increase(highlander_fill_missed_scrapes_total{$S}[$__rate_interval]))', 'scrapes')]),
+              [q('sum(%s)' % once('instance', 'increase(highlander_fill_missed_scrapes_total{$S}[$__rate_interval])'), 'scrapes')]),
         graph('Samples rejected, by reason',
               [q('sum by (group, reason) (%s)' % rateByReason('tenant, group', 'highlander_group_samples_rejected_total'), '{{group}}: {{reason}}')],
               unit='cps',
@@ -218,7 +219,7 @@ local never = 1e9;
           for share in ['0.99', '0.5']
         ], unit='s'),
         graph('Writes, by status',
-              [q('sum by (code) (rate(highlander_ingest_request_duration_seconds_count{$S}[$__rate_interval]))', '{{code}}')],
+              [q('sum by (code) (%s)' % rateOnce('instance, code', 'highlander_ingest_request_duration_seconds_count'), '{{code}}')],
               unit='reqps',
               stack=true,
               description='204: accepted. 202: buffered for a standby. 503: sent again by Prometheus.'),

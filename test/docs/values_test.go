@@ -95,6 +95,18 @@ func newTestOfKnownLoad(ours, neighbour scraped) *promtoolTest {
 	return p
 }
 
+// splitIntoShards replaces each series with the two that a storage has if two Prometheus shards scrape every node.
+func (p *promtoolTest) splitIntoShards() {
+	var sharded []promtoolSeries
+	for _, s := range p.Input {
+		for shard := range 2 {
+			series := strings.Replace(s.Series, "{", fmt.Sprintf(`{prometheus_shard="%d",`, shard), 1)
+			sharded = append(sharded, promtoolSeries{series, s.Values})
+		}
+	}
+	p.Input = sharded
+}
+
 func valueOfNode(values string, node int) string {
 	each := strings.Split(values, " | ")
 	return each[node%len(each)]
@@ -152,6 +164,8 @@ func TestPanelsUnderAKnownLoad(t *testing.T) {
 				}
 			}
 			p.run(t)
+			p.splitIntoShards()
+			t.Run("two shards", p.run)
 		})
 	}
 }
