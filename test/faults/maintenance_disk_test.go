@@ -245,6 +245,6 @@ func TestMaintenanceDiskThatIsIgnoredKeepsRefusedSamples(t *testing.T) {
 		time.Sleep(time.Second)
 	}
 	r.WaitDrained(realStorage)
-	expect.Equal(t, "refused samples", r.dropped(), 5000)
+	expect.Equal(t, "refused samples", r.Destination(realStorage).NotDelivered(), 5000)
 	expect.Equal(t, "held samples", expect.Value(r.n1.Metrics()).Sum("highlander_destination_held_samples"), 5000)
 }
