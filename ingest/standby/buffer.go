@@ -68,10 +68,10 @@ type Deps struct {
 }
 
 // Buffer holds the requests of standbys: all of them on the leader, copies on the other voters. It outlives a change of leader. Its index
-// knows the requests, and its disk has their bodies. While this node leads, a session for each other voter sends copies to it.
+// knows the requests, and their bodies are in memory or on disk. While this node leads, a session for each other voter sends copies to it.
 type Buffer struct {
 	deps     Deps
-	disk     disk
+	bodies   bodies
 	rejected prometheus.Counter
 
 	mu      sync.Mutex // mu guards all fields below
@@ -82,13 +82,13 @@ type Buffer struct {
 	rejects bool        // true while standbys' requests are rejected for lack of room; only the first rejection is logged
 }
 
-// New returns an empty buffer that takes at most maxBytes on disk. It opens no file and starts no goroutine.
+// New returns an empty buffer that takes at most maxBytes. It opens no file and starts no goroutine.
 func New(maxBytes int64, d Deps) *Buffer {
 	if d.Room == nil {
 		d.Room = func() error { return nil }
 	}
 	d.Logger = d.Logger.With("component", "standby buffer")
-	b := &Buffer{deps: d, disk: disk{dir: d.Dir}, index: newIndex(maxBytes)}
+	b := &Buffer{deps: d, bodies: bodies{disk: disk{dir: d.Dir}}, index: newIndex(maxBytes)}
 	b.rejected = registerMetrics(d.Registerer, b)
 	return b
 }
@@ -115,7 +115,7 @@ func (b *Buffer) Add(ctx context.Context, r Request, check func() error) error {
 	return b.awaitCopy(ctx, it)
 }
 
-// storeRequest writes a request to disk, and then adds it to the index. It calls the function admit before and after the write, with the
+// storeRequest stores the body of a request, and then adds it to the index. It calls the function admit before and after the write, with the
 // buffer locked. If the buffer already has the request, admit returns it. If the buffer must not take the request, admit returns an error.
 // The argument arrived is the time when a leader got the request, or 0 if it arrives now.
 func (b *Buffer) storeRequest(r Request, arrived int64, admit func() (*Item, error)) (*Item, error) {
@@ -152,16 +152,16 @@ func (b *Buffer) storeRequest(r Request, arrived int64, admit func() (*Item, err
 	return known, err
 }
 
-// writeBody writes a body to disk. It returns an error if the disk has no room.
-func (b *Buffer) writeBody(body []byte) (bodyPosition, error) {
+// writeBody stores a body. It returns an error if the disk has no room, even if the body fits into memory, because Save could not keep it.
+func (b *Buffer) writeBody(body []byte) (storedBody, error) {
 	err := b.deps.Room()
 	if err == nil {
-		var p bodyPosition
-		if p, err = b.disk.write(body); err == nil {
+		var p storedBody
+		if p, err = b.bodies.store(body); err == nil {
 			return p, nil
 		}
 	}
-	return bodyPosition{}, fmt.Errorf("%w; try again: %w", errShort, err)
+	return storedBody{}, fmt.Errorf("%w; try again: %w", errShort, err)
 }
 
 // noteRejection counts a rejected request. It logs the first rejection, and no other one until the buffer has room again.
@@ -245,7 +245,7 @@ func (b *Buffer) Before(s Source, arrived int64) *Item {
 // appendBody appends the body of a buffered request to dst. If the disk has lost the body, the process ends, so that the copy on another
 // voter is used. A node without other voters goes on: its end would lose all other buffered requests too.
 func (b *Buffer) appendBody(dst []byte, it *Item) ([]byte, error) {
-	body, err := it.place.appendBody(dst)
+	body, err := it.place.appendTo(dst)
 	b.mu.Lock()
 	isBuffered := b.index.hasRequest(it)
 	b.mu.Unlock()
@@ -311,7 +311,7 @@ func (b *Buffer) changeIndex(change func() (unneeded []*Item)) int {
 	}
 	b.mu.Unlock()
 	for _, it := range unneeded {
-		b.disk.freeBody(it.place)
+		b.bodies.free(it.place)
 	}
 	return len(unneeded)
 }

@@ -121,6 +121,7 @@ func TestFullBufferLeavesRoomForOthers(t *testing.T) {
 func TestFailedDiskKeepsBufferedRequests(t *testing.T) {
 	run(t, 1, func(c *cluster) {
 		n := c.nodes[0]
+		n.fillMemory()
 		expect.NoError(t, os.Remove(n.dir))
 		if err := n.add("b", "1"); err == nil {
 			t.Error("a request was buffered without a file")

@@ -30,6 +30,7 @@ func (n *node) openBufferFile() *os.File {
 func TestSpaceIsGivenBack(t *testing.T) {
 	run(t, 1, func(c *cluster) {
 		n := c.nodes[0]
+		n.fillMemory()
 		var staying []string
 		for i := range 1000 {
 			name, text := "dropped", fmt.Sprintf("%10000d", i) // three blocks
@@ -58,6 +59,7 @@ func TestDamagedBodyIsNoticed(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		run(t, nodes, func(c *cluster) {
 			n := c.nodes[0]
+			n.fillMemory()
 			n.mustAdd("b", "damaged")
 			n.mustAdd("c", "whole")
 			synctest.Wait()

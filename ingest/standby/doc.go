@@ -1,20 +1,20 @@
-// Package standby is the standby buffer: the recent requests of standbys, on the disks of two nodes or more. A request stays there until
+// Package standby is the standby buffer: the recent requests of standbys, on two nodes or more. A request stays there until
 // the current source has delivered the same samples, until a switchover needs the request, or until its source is forgotten.
 //
 //	leader                                             every other voter
-//	Add ─▶ disk.go (bodies) ─▶ index.go ─▶ session.go ─▶ voter.go ─▶ its own disk and index
+//	Add ─▶ bodies.go ────────▶ index.go ─▶ session.go ─▶ voter.go ─▶ its own bodies and index
 //	List, Read, Remove, CallIfEmpty ◀─ backfill       │ lead.go runs one session for each voter. First both nodes exchange the
 //	TakeBefore ◀─ what the current source delivered   │ requests that one of them lacks. Then the leader sends new requests,
 //	TakeCounts (counts.go) ─▶ replicated counters     │ and commands to drop requests.
 //
-// buffer.go has the lock for the index and the sessions. Bodies are in nameless files, which disappear when the process ends. They are not
-// synced, because a process that ends loses only one copy. A single node has no second copy, so it saves the buffer when it stops
-// (saved.go). The index is in memory, and takes about 200
-// bytes for each request. DECISIONS.md has the reasons.
+// buffer.go has the lock for the index and the sessions. The first 16 MiB of bodies are in memory, and the rest is in nameless files
+// (disk.go), which disappear when the process ends. They are not synced, because a process that ends loses only one copy. A single node has
+// no second copy, so it saves the buffer when it stops (saved.go). The index is in memory, and takes about 200 bytes for each request.
+// DECISIONS.md has the reasons.
 //
 // # Invariants
 //
-//   - SBY-1: Add returns nil only when the request is on the disks of this node and of another voter, when there is no other voter, or when
+//   - SBY-1: Add returns nil only when the request is on this node and on another voter, when there is no other voter, or when
 //     the request is no longer needed. After a voter restarts, the leader sends it all requests again.
 //   - SBY-2: List returns the requests of a source in their order of arrival. If a voter sends a request of a source after List has
 //     returned younger ones, the leader does not take this request: the order would be wrong.

@@ -35,7 +35,7 @@ type Item struct {
 	Tally    Tally
 
 	queue  *queue
-	place  bodyPosition
+	place  storedBody
 	copies uint64        // one bit for each session whose voter has a copy
 	copied chan struct{} // closed when a voter has a copy, or when the request leaves the buffer; nil if no call waits for a copy
 }

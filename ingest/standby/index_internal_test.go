@@ -29,7 +29,7 @@ func TestRequestsStayInOrderOfArrival(t *testing.T) {
 			}
 		default: // some arrive at the same time
 			if id := (fsm.RequestID{byte(random.IntN(256))}); x.byID[id] == nil {
-				x.add(s, &Item{ID: id, Arrived: random.Int64N(100), place: bodyPosition{size: random.IntN(20_000)}})
+				x.add(s, &Item{ID: id, Arrived: random.Int64N(100), place: storedBody{size: random.IntN(20_000)}})
 			}
 		}
 		var used int64

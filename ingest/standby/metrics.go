@@ -17,7 +17,7 @@ func registerMetrics(reg prometheus.Registerer, b *Buffer) prometheus.Counter {
 	}
 	gauge("highlander_standby_buffer_requests", "Requests of standbys in this node's buffer: on the leader all of them, on other nodes copies.",
 		func() float64 { return float64(len(b.index.byID)) })
-	gauge("highlander_standby_buffer_bytes", "Space that this node's standby buffer takes on disk.",
+	gauge("highlander_standby_buffer_bytes", "Space that this node's standby buffer takes, in memory and on disk.",
 		func() float64 { return float64(b.index.used) })
 	gauge("highlander_standby_buffer_single_copy_requests",
 		"Requests in the standby buffer that only the leader has, although there are other voters. Always 0 on followers.",

@@ -99,13 +99,13 @@ func (b *Buffer) Load() (requests int, err error) {
 	return len(items), err
 }
 
-// savedItem is a request whose body is on disk again, and which is not in the index yet.
+// savedItem is a request whose body is stored again, and which is not in the index yet.
 type savedItem struct {
 	*Item
 	source Source
 }
 
-// readRequests reads a file that Save has written, and copies each body into the buffer's own files. It does not add
+// readRequests reads a file that Save has written, and copies each body into the buffer. It does not add
 // the requests to the index. At a damaged or incomplete request, it returns the earlier ones with an error.
 func (b *Buffer) readRequests(file io.Reader) (items []savedItem, err error) {
 	magic := make([]byte, len(savedMagic))

@@ -215,10 +215,15 @@ func namesPlace(text string) bool {
 // leader has good copies, and the standby takes over without a gap.
 func TestDamagedStandbyBufferEndsTheNode(t *testing.T) {
 	r := newRig(t)
+	prepare := r.Prepare
+	r.Prepare = func(s *harness.Source) {
+		prepare(s)
+		s.Padding = 4000
+	}
 	a, b := r.Set("sources", "failover_timeout", "10m").Start().Pair()
 	r.waitForBothSources(time.Now().UnixMilli(), b.Series)
 	a.Stop()
-	r.WaitAnswered(requestsInTwoSeconds, b)
+	r.WaitAnswered(int64(16<<20/(b.Padding*b.Series/b.Shards))+requestsInTwoSeconds, b) // the first 16 MiB stay in memory
 	leader := r.Leader()
 	open, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", leader.Process.PID()))
 	expect.NoError(t, err)
