@@ -100,3 +100,23 @@ func TestFederatedRuleContinuesAtASwitchover(t *testing.T) {
 		}
 	})
 }
+
+func TestDelayedValuesPassTheFormerSourcesMarker(t *testing.T) {
+	t.Parallel()
+	runMixedPairs(t, "", func(p *mixedPair) {
+		delayed := plainSeries("delayed")
+		delayed.timing = measuredTimes
+		delayed.delay = 3 * time.Minute
+		p.sendsOld = true
+		a, b := p.addTarget("n", 15*time.Second, delayed, plainSeries("work_total"))
+		p.start(2 * time.Minute)
+		p.run(45*time.Second, a, b)
+		p.servers[0].stop()
+		p.run(4 * time.Minute)
+		p.expectSwitchovers(1)
+		logged := p.loggedSamples()["delayed/n"]
+		for _, m := range p.servers[1].scraped["delayed/n"] {
+			expect.Equal(p, "a value is missing", m.status == 204 && !hasSample(logged, m), false)
+		}
+	})
+}

@@ -143,7 +143,8 @@ func (p *mixedPair) expectValuesOfCurrentSource() {
 					return l.batch.Source != server.name && !math.IsNaN(l.value) && distance <= p.reachOf(m)
 				}
 				isValue := m.status == 204 && !math.IsNaN(m.value)
-				if isValue && !p.precedesTakeover(server, m) && !hasSample(logged, m) && !slices.ContainsFunc(logged, isReplacement) {
+				isMissing := isValue && !hasSample(logged, m) && !slices.ContainsFunc(logged, isReplacement)
+				if isMissing && !p.precedesTakeover(server, m, logged) {
 					lost = append(lost, m.time)
 				}
 			}
@@ -194,15 +195,32 @@ func (p *mixedPair) mayOvertakeUp(key string) bool {
 	return false
 }
 
-// precedesTakeover reports whether a sample has an exporter's timestamp from before its server took over, in a series
-// that the former source may have ended. The new source continues after that end, to keep the series in order.
-func (p *mixedPair) precedesTakeover(server *scraper, m *scrapedSample) bool {
+// precedesTakeover reports whether a sample has an exporter's timestamp from before its server took over, and cannot be
+// told from a sample that the server scraped or computed as a standby. That is so if the former source ended the series
+// at the very time of the switchover, or if the series looks like a recording rule that the former source did not have.
+func (p *mixedPair) precedesTakeover(server *scraper, m *scrapedSample, logged []loggedSample) bool {
 	s := p.series[m.metric]
-	looksLikeOldRule := strings.Contains(s.name, ":") && (s.presence != always || s.delay+s.interval >= 5*time.Minute)
-	if !s.hasOwnTimes() || !s.hasMarkers && !looksLikeOldRule {
-		return false
-	}
-	return slices.ContainsFunc(p.group("g").History[1:], func(change fsm.PastSwitchover) bool {
-		return change.To == server.name && m.time <= change.At && change.At <= m.taken
+	mayPause := s.hasMarkers || s.presence != always || s.delay+s.interval >= 5*time.Minute
+	looksLikeOldRule := strings.Contains(s.name, ":") && mayPause
+	return s.hasOwnTimes() && slices.ContainsFunc(p.group("g").History[1:], func(change fsm.PastSwitchover) bool {
+		if change.To != server.name || m.time > change.At || m.taken < change.At {
+			return false
+		}
+		endsJustBefore := func(l loggedSample) bool {
+			return math.IsNaN(l.value) && l.time <= change.At && l.time >= server.reachedBy(change.At)-5000
+		}
+		return looksLikeOldRule || slices.ContainsFunc(logged, endsJustBefore)
 	})
+}
+
+// reachedBy returns the newest time among the samples that the server had sent before at.
+func (s *scraper) reachedBy(at int64) (newest int64) {
+	for _, samples := range s.scraped {
+		for _, m := range samples {
+			if m.taken != 0 && m.taken < at {
+				newest = max(newest, m.time)
+			}
+		}
+	}
+	return newest
 }

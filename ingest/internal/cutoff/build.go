@@ -11,6 +11,9 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/recent"
 )
 
+// shardDelay is how far one shard of a healthy sender may be behind another: the default of batch_send_deadline.
+const shardDelay = 5 * time.Second
+
 // Switchover describes the switchover whose cutoffs are built.
 type Switchover struct {
 	fsm.OpenSwitchover
@@ -40,7 +43,7 @@ type Builder struct {
 // own rules count, start at of.Boundary, the group's newest sample time before the switchover.
 func NewBuilder(of Switchover) *Builder {
 	c := &Cutoffs{
-		state: of.OpenSwitchover, series: newSeriesSet(), backfilled: newSeriesSet(),
+		state: of.OpenSwitchover, series: newSeriesSet(), backfilled: newSeriesSet(), resumable: newSeriesSet(),
 		others: of.Boundary, highest: none, guard: of.Guard.Milliseconds(), rulesFrom: of.Boundary,
 		path: of.Path, scrapeTimes: map[int64]bool{},
 	}
@@ -66,7 +69,7 @@ func (b *Builder) latestTrustedTime(batchTime int64) int64 {
 // fingerprint. tableFrom and tableAfter record the index and the sample time from which the table was complete.
 func (b *Builder) TakeTable(t *fill.Table, from uint64) {
 	b.cutoffs.scraped = t.ScrapedWithColon()
-	series, highest := newSeriesSet(), int64(none)
+	series, resumable, highest := newSeriesSet(), newSeriesSet(), int64(none)
 	series.reserve(t.Series())
 	for s := range t.Logged() {
 		n := newestAt(s.Time)
@@ -84,10 +87,13 @@ func (b *Builder) TakeTable(t *fill.Table, from uint64) {
 		}
 		b.cutoffs.targets.addInterval(s.Hash, s.UpInterval)
 		series.raise(s.Hash, n)
+		if s.ValueTime < s.Time && s.Time < b.of.Reached-shardDelay.Milliseconds() {
+			resumable.raise(s.Hash, newestAt(s.ValueTime))
+		}
 		highest = max(highest, s.Time)
 	}
 	if highest <= b.latestTrustedTime(b.of.Present) {
-		b.cutoffs.series, b.cutoffs.highest = series, highest
+		b.cutoffs.series, b.cutoffs.resumable, b.cutoffs.highest = series, resumable, highest
 		b.tableFrom, b.tableAfter = from, t.UnknownUpTo()
 		for address, at := range t.LoggedScrapes() {
 			b.addScrape(address, at)

@@ -23,6 +23,9 @@ type Cutoffs struct {
 	// liveRulesFrom is rulesFrom by the new source's own clock. If that is 30 s behind, the results that it computes in its first
 	// 30 s as the current source are older than the former source's last sample.
 	liveRulesFrom int64
+	// resumable has the last value of each series with its own timestamps that ended before the scrapes in the new
+	// source's live requests. A live value resumes such a series, even if a delay makes it older than the stale marker.
+	resumable *seriesSet
 
 	path        *PathChange
 	scrapeTimes map[int64]bool // of the samples of `up` that were read from the log
