@@ -2,7 +2,9 @@ package fills
 
 import (
 	"fmt"
+	"math"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -21,6 +23,31 @@ func startRigWithWindow(t *testing.T, p pace) *rig {
 	return r
 }
 
+func (r *rig) waitGapClosed() {
+	expect.EventuallyWithin(r.T, 2*time.Minute, "a gap that late batches have closed", func() error {
+		time.Sleep(time.Second)
+		out := r.Nodes[0].Command("gap", "list", "-o", "json").Stdout
+		return expect.ErrorUnless(containsAll(out, []string{`"closed"`, "late_batches"}), "%s", out)
+	})
+}
+
+// leaveGap stops the node for the duration of outage, and restarts a meanwhile. It returns long after a has resumed.
+func (r *rig) leaveGap(a, b *server, outage func()) (began time.Time) {
+	r.waitScrapes(a, 4, "late") // so that the group has a rhythm
+	began = time.Now()
+	r.WaitDrained("vm")
+	r.Nodes[0].Stop()
+	b.isConnected.Store(false)
+	outage()
+	a.process.Kill()
+	a.start()
+	r.Nodes[0].Start().WaitReady()
+	r.waitScrapes(a, 0, "late")
+	time.Sleep(36 * time.Second)
+	b.isConnected.Store(true)
+	return began
+}
+
 // a restarts while the node is down. b has the period, and sends it long after a has resumed. Then a tool writes an hour
 // of a new recording rule with b's URL.
 func TestLateBatchesCloseWhatCanBeClosed(t *testing.T) {
@@ -28,23 +55,8 @@ func TestLateBatchesCloseWhatCanBeClosed(t *testing.T) {
 	atBothPaces(t, func(t *testing.T, p pace) {
 		r := startRigWithWindow(t, p)
 		a, b := r.startPair("late")
-		r.waitScrapes(a, 4, "late") // so that the group has a rhythm
-		began, node := time.Now(), r.Nodes[0]
-		r.WaitDrained("vm")
-		node.Stop()
-		b.isConnected.Store(false)
-		time.Sleep(14 * p.interval)
-		a.process.Kill()
-		a.start()
-		node.Start().WaitReady()
-		r.waitScrapes(a, 0, "late")
-		time.Sleep(36 * time.Second)
-		b.isConnected.Store(true)
-		expect.EventuallyWithin(t, 2*time.Minute, "a gap that late batches have closed", func() error {
-			time.Sleep(time.Second)
-			out := node.Command("gap", "list", "-o", "json").Stdout
-			return expect.ErrorUnless(containsAll(out, []string{`"closed"`, "late_batches"}), "%s", out)
-		})
+		began, node := r.leaveGap(a, b, func() { time.Sleep(14 * p.interval) }), r.Nodes[0]
+		r.waitGapClosed()
 
 		var hour []harness.Point
 		for minutes := int64(60); minutes > 0; minutes-- {
@@ -69,4 +81,56 @@ func TestLateBatchesCloseWhatCanBeClosed(t *testing.T) {
 		expect.Equal(t, "current source", g.Current, "a")
 		r.finish(began, b, a).expectWhole("late")
 	})
+}
+
+// Each target lists a pod until the middle of the gap, as kube-state-metrics does.
+func TestSeriesThatEndInAGapReachTheStorage(t *testing.T) {
+	harness.OnlyForRelease(t)
+	t.Parallel()
+	r := startRigWithWindow(t, quick)
+	r.exporter.set("late", func(*http.Request, string, int) (string, bool) { return "pod_info 1\n", true })
+	a, b := r.startPair("late")
+	began := r.leaveGap(a, b, func() {
+		time.Sleep(10 * r.interval)
+		r.exporter.set("late", nil)
+		time.Sleep(4 * r.interval)
+	})
+	r.waitGapClosed()
+	o := r.finish(began, b, a)
+	o.expectWhole("late")
+	from := o.from + 3*o.interval
+	scraped := o.servers["b"].count(from, o.until, "pod_info")
+	expect.Equal(t, "b has scraped the pods", scraped > 0, true)
+	for name, stored := range o.storages {
+		t.Logf("FIGURES %s: %d of %d samples", name, stored.count(from, o.until, "pod_info"), scraped)
+		expect.Equal(t, "samples in "+name, stored.count(from, o.until, "pod_info"), scraped)
+		for series, samples := range stored.matching("pod_info") {
+			expect.Equal(t, series+" has ended in "+name, math.IsNaN(samples[len(samples)-1].value), true)
+		}
+	}
+}
+
+// b's first path has dropped the start of the gap, delivers the rest, and fails. Its second path has the whole gap.
+func TestGapClosesThroughAnotherPath(t *testing.T) {
+	harness.OnlyForRelease(t)
+	t.Parallel()
+	r := startRigWithWindow(t, quick)
+	j := job{name: "late", targets: numbers(0, 20)}
+	a := r.startServer("a", 0, j)
+	j.paths = []string{"1", "2"}
+	b := r.startServer("b", 0, j)
+	r.connect(a, b, "late")
+	began := r.leaveGap(a, b, func() {
+		b.statusByPath.Store(&map[string]int{"1": http.StatusBadRequest})
+		time.Sleep(12 * r.interval)
+		b.statusByPath.Store(&map[string]int{"2": http.StatusBadGateway})
+		time.Sleep(3 * r.interval)
+	})
+	expect.EventuallyWithin(t, 3*time.Minute, "late samples of the first path", func() error {
+		time.Sleep(time.Second)
+		return expect.ErrorUnless(strings.Contains(r.Nodes[0].Process.Output(), "stored as late batches"), "there are none")
+	})
+	b.statusByPath.Store(&map[string]int{"1": http.StatusBadGateway})
+	r.waitGapClosed()
+	r.finish(began, b, a).expectWhole("late")
 }

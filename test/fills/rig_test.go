@@ -135,6 +135,7 @@ type job struct {
 	interval time.Duration // 0: that of the pace
 	timeout  time.Duration // 0: a third of the interval
 	relabel  []harness.Map // metric_relabel_configs
+	paths    []string      // the values of highlander_path, each with a remote_write entry of its own
 	query    string        // the parameters of the write URL; empty: they name the group and the source
 }
 
@@ -153,7 +154,8 @@ type server struct {
 	process         *harness.Process
 	proxy           *httptest.Server
 	isConnected     atomic.Bool
-	unanswered      atomic.Pointer[string] // the next request for this group gets no response
+	statusByPath    atomic.Pointer[map[string]int] // the writes through these paths get this status
+	unanswered      atomic.Pointer[string]         // the next request for this group gets no response
 }
 
 const rules = `
@@ -174,6 +176,12 @@ func (r *rig) startServer(name string, node int, jobs ...job) *server {
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) },
 	}
 	s.proxy = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if byPath := s.statusByPath.Load(); byPath != nil {
+			if status := (*byPath)[r.URL.Query().Get("highlander_path")]; status != 0 {
+				w.WriteHeader(status)
+				return
+			}
+		}
 		if !s.isConnected.Load() {
 			w.WriteHeader(http.StatusBadGateway)
 			return
@@ -189,7 +197,7 @@ func (r *rig) startServer(name string, node int, jobs ...job) *server {
 	var scrapes, writes []harness.Map
 	for _, j := range jobs {
 		s.discover(j.name, j.targets)
-		scrapes, writes = append(scrapes, s.scrapeConfig(j)), append(writes, s.writeConfig(j))
+		scrapes, writes = append(scrapes, s.scrapeConfig(j)), append(writes, s.writeConfigs(j)...)
 	}
 	expect.NoError(r.T, os.WriteFile(filepath.Join(s.home, "rules.yml"), []byte(rules), 0o600))
 	s.writeJSON("prometheus.yml", harness.Map{
@@ -212,6 +220,19 @@ func (s *server) scrapeConfig(j job) harness.Map {
 		"params":          harness.Map{"job": []string{j.name}, "server": []string{s.name}},
 		"file_sd_configs": []harness.Map{{"files": []string{j.name + ".json"}}}, "metric_relabel_configs": j.relabel,
 	}
+}
+
+func (s *server) writeConfigs(j job) (entries []harness.Map) {
+	if len(j.paths) == 0 {
+		return []harness.Map{s.writeConfig(j)}
+	}
+	for _, path := range j.paths {
+		entry := s.writeConfig(j)
+		entry["name"] = j.name + path
+		entry["url"] = fmt.Sprint(entry["url"], "&highlander_path=", path)
+		entries = append(entries, entry)
+	}
+	return entries
 }
 
 func (s *server) writeConfig(j job) harness.Map {
