@@ -1,12 +1,12 @@
 # make build   bin/highlander: static, version stamped
 # make test    needs only Go: vet, the fast tests of the product's packages, and three real nodes through an outage
-# make test-full  the same with the slow tests, which -short skips
+# make test-full  the same with the slow tests, which -short skips; another name for `make test SHORT=`
 # make test-integration  the other tests of every change: real peers, faults, upgrades, the simulator (installs Debian packages as root)
 # make test-release  test-full, test-integration, and the tests that need not run with every change: test/README.md lists them
 # make test-realtime  automatic refills with real programs and real waiting times; takes an hour
 # make race    the fast package tests under the race detector; `make race-full` adds the slow ones
 # make check   format, vet, a build for macOS, lint, race, a short run of every fuzz target, known vulnerabilities
-# .ci/run      what CI runs: make fmt, test-full, test-integration, macos, lint and race, with CI=true
+# .ci/run      what CI runs: make fmt, test SHORT=, test-integration, macos, lint and race, with CI=true
 # make sim     the simulator: SEEDS runs from FIRST_SEED on, or from a fresh seed; ORDINARY=1 runs only worlds with no fault
 #              or one; SHOW=text prints the series that have this text; KNOWN=name lets a known fault fail, for its story
 # make sim-compare BASE=COMMIT  lists the simulator's worlds in which the working tree is worse than that commit;

@@ -45,7 +45,7 @@ jobs:
         # Every change gets the targets of .ci/run. The longer checks run weekly and on request.
         target: >-
           ${{ fromJSON(inputs.targets || contains(fromJSON('["push", "pull_request"]'), github.event_name)
-          && '["fmt", "test-full", "test-integration", "macos", "lint", "race"]'
+          && '["fmt", "test SHORT=", "test-integration", "macos", "lint", "race"]'
           || '["test-release", "test-realtime", "race-full", "vulnerabilities", "sim SEEDS=2000 ORDINARY=1 BY_RATE=1", "mutations"]') }}
     # The tests run as root on Debian: they install its packages, and make network namespaces and loop devices.
     container:
