@@ -1,4 +1,4 @@
-# make build   bin/highlander: static, version stamped
+# make build   bin/highlander: static, with the revision and the version in the file VERSION; VERSION=v1.2.3 overrides the file
 # make test    needs only Go: vet, the fast tests of the product's packages, and three real nodes through an outage
 # make test-full  the same with the slow tests, which -short skips; another name for `make test SHORT=`
 # make test-integration  the other tests of every change: real peers, faults, upgrades, the simulator (installs Debian packages as root)
@@ -15,22 +15,31 @@
 # make bench   hot paths, and the whole binary beside vmagent
 # make demo    three nodes, two Prometheus servers, VictoriaMetrics; CHAOS=1 kills some of them; WAN=1 adds a thin link that fails
 # make soak    the nemesis, and the system tests in random order, again and again for SOAK_MINUTES
-# make release VERSION=v1.1.0   dist/: binaries, deb, rpm, image, Helm chart, list of what is in them, checksums; installs podman if it is missing
-# make publish VERSION=v1.1.0 REGISTRY=registry.example/team   a release; runs its binary, and then pushes its image and its chart
-# make image IMAGE=registry.example/highlander VERSION=dev   only the image, for ARCH; CONTAINERS=docker builds it with Docker
+# make release  dist/: binaries, deb, rpm, image, Helm chart, list of what is in them, checksums; installs podman if it is missing
+# make publish REGISTRY=registry.example/team   a release; runs its binary, and then pushes its image and its chart
+# make image IMAGE=registry.example/highlander   only the image, for ARCH; CONTAINERS=docker builds it with Docker
 # make clean
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 
-VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
+VERSION  ?= $(shell cat VERSION)
 NUMBER   = $(VERSION:v%=%)
+ifneq ($(wildcard .git),)
 REVISION = $(shell git describe --always --dirty --abbrev=40 --exclude='*' 2>/dev/null)
 BRANCH   = $(shell git branch --show-current 2>/dev/null)
 DATE     = $(shell git log -1 --format=%cI 2>/dev/null)
+else
+# A source archive may be unpacked within another repository, so neither make nor Go may ask git.
+ARCHIVED = $(shell grep '^[0-9a-f]' scripts/archived-commit)
+REVISION = $(word 1,$(ARCHIVED))
+BRANCH   =
+DATE     = $(word 2,$(ARCHIVED))
+NO_VCS   = -buildvcs=false
+endif
 STAMP    := github.com/prometheus/common/version
 LDFLAGS  = -s -w -X $(STAMP).Version=$(NUMBER) -X $(STAMP).Revision=$(REVISION) -X $(STAMP).Branch=$(BRANCH) -X $(STAMP).BuildDate=$(DATE)
-BUILD    = CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)'
+BUILD    = CGO_ENABLED=0 go build -trimpath $(NO_VCS) -ldflags '$(LDFLAGS)'
 
 GOLANGCI    := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 LINT_SINCE  := cb4a8d1
@@ -263,7 +272,7 @@ release-%: release-texts
 	$(CONTAINERS) rmi highlander:$(NUMBER)
 
 release-texts:
-	@[[ "$(VERSION)" =~ ^v[0-9]+(\.[0-9]+){2}(-[0-9a-z.]+)?$$ ]] || { echo "expected VERSION=v1.1.0, got VERSION=$(VERSION)"; exit 1; }
+	@[[ "$(NUMBER)" =~ ^[0-9]+(\.[0-9]+){2}(-[0-9a-z.]+)?$$ ]] || { echo "expected a version such as 1.2.3 or v1.2.3-rc.1, got VERSION=$(VERSION)"; exit 1; }
 	command -v $(CONTAINERS) >/dev/null || scripts/deps podman runc
 	rm -rf $(DIST) bin/release && mkdir -p $(DIST) bin/release/data
 	go run ./cmd/highlander man | gzip -9n >bin/release/highlander.1.gz

@@ -8,7 +8,20 @@ permissions:
   contents: read
 
 jobs:
+  tag:
+    name: the tag agrees with VERSION
+    runs-on: ubuntu-latest
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: |
+          expected="v$(cat VERSION)"
+          [ "$GITHUB_REF_NAME" = "$expected" ] || { echo "expected the tag $expected, got $GITHUB_REF_NAME"; exit 1; }
+
   checks:
+    needs: tag
     uses: ./.github/workflows/ci.yml
     with:
       targets: '["fmt", "test-release", "macos", "lint", "race-full", "vulnerabilities"]'
@@ -37,7 +50,7 @@ jobs:
           podman login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
           helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
       # This runs the built binary before it pushes anything. The names of images must be in lower case.
-      - run: make publish VERSION="$GITHUB_REF_NAME" REGISTRY="ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"
+      - run: make publish REGISTRY="ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"
       # The release exists already if the tag was made with it, or if this job runs again.
       - name: Attach the binaries, the packages and their checksums to the release
         env:

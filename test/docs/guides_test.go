@@ -57,7 +57,7 @@ func startConstantTarget(t *testing.T) (address string) {
 // hideVersion shows a release's version in place of that of the build.
 func (s *transcript) hideVersion() {
 	version := strings.Fields(harness.MustRun(s.t, "version"))[1]
-	s.toPage = append(s.toPage, version, "1.9.0")
+	s.toPage = append(s.toPage, version, harness.Version())
 }
 
 func TestGettingStartedShowsRealOutput(t *testing.T) {

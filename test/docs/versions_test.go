@@ -1,8 +1,6 @@
 package docs
 
 import (
-	"os"
-	"path/filepath"
 	"regexp"
 	"testing"
 
@@ -10,22 +8,31 @@ import (
 	"github.com/highlander-io/highlander/test/harness"
 )
 
+const releasePattern = `(\d+\.\d+\.\d+(?:-(?:alpha|beta|rc)[.\d]*)?)`
+
 // An older release lacks what the manual describes, and what the chart and the manifests configure.
 func TestInstallCommandsNameTheNewestRelease(t *testing.T) {
-	textOf := func(file string) string {
-		return string(expect.Value(os.ReadFile(filepath.Join(harness.Root(), file))))
-	}
-	newest := regexp.MustCompile(`(?m)^## (\d+\.\d+\.\d+) / `).FindStringSubmatch(textOf("CHANGELOG.md"))[1]
-	version := regexp.MustCompile(`(?m)(?:highlander[-_:]|newTag: |^version: |^appVersion: )(\d+\.\d+\.\d+)`)
-	for _, file := range []string{
-		"Dockerfile", "docs/getting-started.md", "scripts/helm/highlander/Chart.yaml", "scripts/kubernetes/kustomization.yaml",
-	} {
-		found := version.FindAllStringSubmatch(textOf(file), -1)
-		if len(found) == 0 {
-			t.Errorf("%s names no release", file)
+	releasesIn := func(file, prefix string) (releases []string) {
+		for _, match := range regexp.MustCompile("(?m)"+prefix+releasePattern).FindAllStringSubmatch(readPage(t, file), -1) {
+			releases = append(releases, match[1])
 		}
-		for _, match := range found {
-			expect.Equal(t, "release in "+file, match[1], newest)
+		if len(releases) == 0 {
+			t.Fatalf("%s names no release after %s", file, prefix)
+		}
+		return releases
+	}
+	want := harness.Version()
+	expect.Equal(t, "newest release in CHANGELOG.md", releasesIn("CHANGELOG.md", `^## `)[0], want)
+	rows := releasesIn("docs/upgrading.md", `^\| `)
+	expect.Equal(t, "last release in the table of docs/upgrading.md", rows[len(rows)-1], want)
+	for file, prefix := range map[string]string{
+		"Dockerfile":                            `highlander[-:]`,
+		"docs/getting-started.md":               `highlander[-_: ]`,
+		"scripts/helm/highlander/Chart.yaml":    `^(?:version|appVersion): `,
+		"scripts/kubernetes/kustomization.yaml": `newTag: `,
+	} {
+		for _, release := range releasesIn(file, prefix) {
+			expect.Equal(t, "release in "+file, release, want)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
@@ -31,6 +32,11 @@ const (
 var Releases = []string{
 	Release010, Release100, Release110, Release120, Release130, Release140, Release150, Release160, Release170,
 	Release180, Release190,
+}
+
+// Version returns the content of the repository's VERSION file.
+func Version() string {
+	return strings.TrimSpace(string(expect.Value(os.ReadFile(filepath.Join(Root(), "VERSION")))))
 }
 
 var releaseBuilds sync.Mutex

@@ -17,9 +17,9 @@ import (
 const releasesVariable = "HIGHLANDER_TEST_RELEASES"
 
 // Two releases of the present source: the first one is installed, the second one is the upgrade.
-const (
-	first  = "1.0.0"
-	second = "1.0.1-rc.1" // a prerelease, whose file names must not contain a tilde
+var (
+	first  = harness.Version()
+	second = "99.0.0-rc.1" // a prerelease, whose file names must not contain a tilde
 )
 
 func TestMain(m *testing.M) {
@@ -50,9 +50,11 @@ func buildReleases() error {
 		return err
 	}
 	for _, version := range []string{first, second} {
-		cmd := exec.Command("make", "-C", harness.Root(), "release-amd64", "release-chart", "VERSION=v"+version, "DIST="+filepath.Join(dir, version))
+		cmd := exec.Command("make", "-C", harness.Root(), "release-amd64", "release-chart", "DIST="+filepath.Join(dir, version))
 		if version == first {
 			cmd.Args = append(cmd.Args, "release-arm64")
+		} else {
+			cmd.Args = append(cmd.Args, "VERSION=v"+version)
 		}
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("%s: %w\n%s", strings.Join(cmd.Args, " "), err, out)
