@@ -98,7 +98,8 @@ func readSource(name string) string {
 func TestChartEqualsTheManifests(t *testing.T) {
 	harness.OnlyForRelease(t)
 	file, want := readSource("scripts/kubernetes/highlander.yml"), renderManifests(t)
-	got := renderChart(t, file, withOperator, "--set=image.tag="+strings.Split(want.set.Spec.Template.Spec.Containers[0].Image, ":")[1]).manifests(t)
+	// Only the chart has a preStop hook, which package chart tests.
+	got := renderChart(t, file, withOperator, "--set=stopWaitSeconds=0").manifests(t)
 	checkSelectors(t, got)
 	expect.Equal(t, "highlander.yml", got.config.Data["highlander.yml"], file)
 
