@@ -12,11 +12,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/highlander-io/highlander/cmd/internal/tools/clusterplan"
 	"github.com/highlander-io/highlander/config"
 )
-
-// nodeFile is the name of the configuration file in the folder of a node.
-const nodeFile = "highlander.yml"
 
 func initCommand(p *program) *cli.Command {
 	return &cli.Command{
@@ -42,54 +40,55 @@ type newFile struct {
 
 // initCluster runs `cluster init`. It checks everything before it writes anything.
 func initCluster(c *invocation) error {
-	plan, err := readPlan(c.String("dir"))
+	plan, err := clusterplan.Read(c.String("dir"))
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(plan.addNodes(c.Args().Slice()), plan.setDestinations(c.StringSlice(remoteWriteURL))); err != nil {
+	urls := c.StringSlice(remoteWriteURL)
+	if err := errors.Join(plan.AddNodes(c.Args().Slice()), plan.SetDestinations(remoteWriteURL, urls)); err != nil {
 		return usageErrorf(c.Context, "%s", err)
 	}
-	if len(plan.added) == 0 {
+	if len(plan.Added) == 0 {
 		return c.repeatInit(plan)
 	}
 	files, err := c.makeNodeFiles(plan)
 	if err != nil {
 		return err
 	}
-	proxy, err := planHAProxy(plan)
+	proxy, err := clusterplan.PrepareHAProxy(plan)
 	if err != nil {
 		return err
 	}
-	if proxy.isNew {
-		files = append(files, proxy.file)
+	if proxy.IsNew {
+		files = append(files, newFile{proxy.Path, proxy.Content})
 	}
 	if err := writeNewFiles(files); err != nil {
 		return err
 	}
 	c.warnOfPlan(plan)
-	nextSteps{out: c.out, plan: plan, proxy: proxy}.print()
+	clusterplan.PrintNextSteps(c.out, plan, proxy)
 	return nil
 }
 
 // repeatInit handles a `cluster init` whose nodes all have their folders. It writes only a missing HAProxy file.
-func (c *invocation) repeatInit(plan *clusterPlan) error {
-	for _, n := range plan.existing {
-		for _, name := range []string{"ca.crt", n.name + ".key"} {
-			if _, err := os.Stat(filepath.Join(plan.dir, n.name, name)); err != nil {
-				return fmt.Errorf("the folder of %s is incomplete; restore the missing file: %w", n.name, err)
+func (c *invocation) repeatInit(plan *clusterplan.Plan) error {
+	for _, n := range plan.Existing {
+		for _, name := range []string{"ca.crt", n.Name + ".key"} {
+			if _, err := os.Stat(filepath.Join(plan.Dir, n.Name, name)); err != nil {
+				return fmt.Errorf("the folder of %s is incomplete; restore the missing file: %w", n.Name, err)
 			}
 		}
 	}
-	proxy, err := planHAProxy(plan)
+	proxy, err := clusterplan.PrepareHAProxy(plan)
 	if err != nil {
 		return err
 	}
 	outcome := "nothing was changed"
-	if proxy.isNew {
-		if err := createFile(proxy.file); err != nil {
+	if proxy.IsNew {
+		if err := createFile(newFile{proxy.Path, proxy.Content}); err != nil {
 			return err
 		}
-		outcome = "wrote only " + haproxyFile
+		outcome = "wrote only " + clusterplan.HAProxyFile
 	}
 	_, err = fmt.Fprintf(c.out, "The folders of these nodes already exist; %s.\n", outcome)
 	return err
@@ -97,29 +96,29 @@ func (c *invocation) repeatInit(plan *clusterPlan) error {
 
 // makeNodeFiles returns the files to write for each node that `cluster init` adds: its configuration, its certificate
 // and key, and the CA's certificate. If there is no CA yet, it includes the files of a new one.
-func (c *invocation) makeNodeFiles(plan *clusterPlan) ([]newFile, error) {
+func (c *invocation) makeNodeFiles(plan *clusterplan.Plan) ([]newFile, error) {
 	caCertificate, ca, files, err := c.findOrMakeCA(plan)
 	if err != nil {
 		return nil, err
 	}
-	for _, n := range plan.added {
-		folder := filepath.Join(plan.dir, n.name)
+	for _, n := range plan.Added {
+		folder := filepath.Join(plan.Dir, n.Name)
 		if _, err := os.Lstat(folder); err == nil {
 			return nil, fmt.Errorf("%s exists, and is not the folder of a node; nothing was changed", folder)
 		}
-		configuration, err := plan.configurationOf(n)
+		configuration, err := plan.ConfigurationOf(n)
 		if err != nil {
 			return nil, err
 		}
-		certificate, key, err := issueCertificate(n.name, &ca, nodeTemplate(n.name, n.host()), c.now(), nodeDays)
+		certificate, key, err := issueCertificate(n.Name, &ca, nodeTemplate(n.Name, n.Host()), c.now(), nodeDays)
 		if err != nil {
 			return nil, err
 		}
 		files = append(files,
 			newFile{filepath.Join(folder, "ca.crt"), caCertificate},
-			newFile{filepath.Join(folder, n.name+".crt"), certificate},
-			newFile{filepath.Join(folder, n.name+".key"), key},
-			newFile{filepath.Join(folder, nodeFile), configuration})
+			newFile{filepath.Join(folder, n.Name+".crt"), certificate},
+			newFile{filepath.Join(folder, n.Name+".key"), key},
+			newFile{filepath.Join(folder, clusterplan.NodeFile), configuration})
 	}
 	return files, nil
 }
@@ -127,12 +126,12 @@ func (c *invocation) makeNodeFiles(plan *clusterPlan) ([]newFile, error) {
 // findOrMakeCA returns the CA in the plan's directory, or creates one. For a new CA it also returns the files to write.
 // It creates a CA only for a new cluster. An existing CA must be able to sign, and the existing nodes must trust it, or
 // they would refuse the new nodes.
-func (c *invocation) findOrMakeCA(plan *clusterPlan) (certificate []byte, ca tls.Certificate, files []newFile, _ error) {
-	file := filepath.Join(plan.dir, "ca")
+func (c *invocation) findOrMakeCA(plan *clusterplan.Plan) (certificate []byte, ca tls.Certificate, files []newFile, _ error) {
+	file := filepath.Join(plan.Dir, "ca")
 	certificate, errCertificate := os.ReadFile(file + ".crt")
 	key, errKey := os.ReadFile(file + ".key")
 	err := errors.Join(errCertificate, errKey)
-	if len(plan.existing) == 0 && errors.Is(errCertificate, fs.ErrNotExist) && errors.Is(errKey, fs.ErrNotExist) {
+	if len(plan.Existing) == 0 && errors.Is(errCertificate, fs.ErrNotExist) && errors.Is(errKey, fs.ErrNotExist) {
 		certificate, key, err = issueCertificate("ca", nil, caTemplate(), c.now(), caDays)
 		files = []newFile{{file + ".key", key}, {file + ".crt", certificate}}
 	}
@@ -143,12 +142,12 @@ func (c *invocation) findOrMakeCA(plan *clusterPlan) (certificate []byte, ca tls
 		err = errors.New("it has expired, or may not sign certificates")
 	}
 	if err == nil && files == nil {
-		err = checkNotRetired(ca.Leaf, plan.dir)
+		err = checkNotRetired(ca.Leaf, plan.Dir)
 	}
-	for _, n := range plan.existing {
-		theirs, unreadable := os.ReadFile(filepath.Join(plan.dir, n.name, "ca.crt"))
+	for _, n := range plan.Existing {
+		theirs, unreadable := os.ReadFile(filepath.Join(plan.Dir, n.Name, "ca.crt"))
 		if err == nil && unreadable == nil && !strings.Contains(string(theirs), strings.TrimSpace(string(certificate))) {
-			err = fmt.Errorf("node %s has a different CA", n.name)
+			err = fmt.Errorf("node %s has a different CA", n.Name)
 		}
 	}
 	if err != nil {
@@ -192,10 +191,10 @@ func createFile(f newFile) error {
 }
 
 // warnOfPlan prints the warnings that `config check` would give for the first new configuration file.
-func (c *invocation) warnOfPlan(plan *clusterPlan) {
-	cfg, _, err := config.Load(filepath.Join(plan.dir, plan.added[0].name, nodeFile))
+func (c *invocation) warnOfPlan(plan *clusterplan.Plan) {
+	cfg, _, err := config.Load(filepath.Join(plan.Dir, plan.Added[0].Name, clusterplan.NodeFile))
 	if err != nil {
-		return // configurationOf has parsed the same text
+		return // ConfigurationOf has parsed the same text
 	}
 	warnings, err := cfg.Check(c.now())
 	for _, w := range warnings {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/internal/tools/openmetrics"
 )
 
 // exportCommand defines `dead-letter export`. Dead letters are samples that a storage has refused, and selection has
@@ -36,24 +37,24 @@ func exportDeadLetters(c *invocation) error {
 	if err != nil {
 		return err
 	}
-	export := newOpenMetrics()
+	export := openmetrics.New()
 	for _, l := range letters {
 		var body api.LetterBody
 		err := c.nodeClient().get("/v1/dead-letters/"+url.PathEscape(l.ID)+"/body", &body)
 		if err == nil {
-			err = export.addBody(body.Protocol, body.Body)
+			err = export.AddBody(body.Protocol, body.Body)
 		}
 		if err != nil {
 			return fmt.Errorf("dead letter %s: %w", printable(l.ID), err)
 		}
 	}
 	// OpenMetrics cannot escape unprintable characters, so they are written unchanged unless the output is a terminal.
-	unprintable := export.countUnprintable()
+	unprintable := export.CountUnprintable()
 	if unprintable > 0 && c.isTerminal {
-		export.escapeLabels()
+		export.EscapeLabels()
 	}
 	out := bufio.NewWriter(c.out)
-	samples := export.write(out)
+	samples := export.Write(out)
 	if err := out.Flush(); err != nil {
 		return err
 	}
@@ -66,10 +67,8 @@ func exportDeadLetters(c *invocation) error {
 			"do not print it to a terminal\n", text.Number(unprintable))
 	}
 	fmt.Fprintf(c.errOut, "Exported %s of %s.\n", text.Count(samples, "sample"), text.Count(len(letters), "dead letter"))
-	for _, reason := range leftOutReasons {
-		if n := export.leftOut[reason]; n > 0 {
-			fmt.Fprintf(c.errOut, "warning: left out %s: %s\n", text.Count(n, "sample"), reason)
-		}
+	for reason, n := range export.LeftOut() {
+		fmt.Fprintf(c.errOut, "warning: left out %s: %s\n", text.Count(n, "sample"), reason)
 	}
 	return nil
 }

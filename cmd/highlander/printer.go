@@ -8,8 +8,6 @@ import (
 	"regexp"
 	"strings"
 	"time"
-	"unicode"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/highlander-io/highlander/cmd/internal/text"
@@ -31,14 +29,14 @@ func (p *printer) print(data any, printText func()) error {
 		printText()
 		return nil
 	}
-	var text bytes.Buffer
-	encoder := json.NewEncoder(&text)
+	var encoded bytes.Buffer
+	encoder := json.NewEncoder(&encoded)
 	encoder.SetEscapeHTML(false)
 	encoder.SetIndent("", "  ")
 	if err := encoder.Encode(data); err != nil {
 		return err
 	}
-	_, err := io.WriteString(p, escapeUnprintable(text.String()))
+	_, err := io.WriteString(p, text.EscapeUnprintable(encoded.String()))
 	return err
 }
 
@@ -120,22 +118,6 @@ func (p *printer) sinceText(t time.Time) string {
 
 // printable quotes a text that could control the terminal (CLI-4).
 func printable(s string) string { return text.Printable(s) }
-
-// escapeUnprintable writes the characters that could control a terminal, or turn its text round, as \uXXXX (CLI-4).
-// Line breaks stay. In JSON the result means the same.
-func escapeUnprintable(s string) string {
-	var escaped strings.Builder
-	for _, r := range s {
-		if r == '\n' || unicode.IsPrint(r) {
-			escaped.WriteRune(r)
-			continue
-		}
-		for _, unit := range utf16.AppendRune(nil, r) {
-			fmt.Fprintf(&escaped, `\u%04x`, unit)
-		}
-	}
-	return escaped.String()
-}
 
 // timeText is a time in UTC, to the second.
 func timeText(t time.Time) string { return t.UTC().Format(time.DateTime) }

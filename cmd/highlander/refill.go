@@ -298,7 +298,7 @@ func (c *invocation) waitingPrinter() func(reason string) {
 		if c.now().Sub(last) >= pause {
 			lastReason = reason
 			last = c.now()
-			fmt.Fprintln(c.errOut, escapeUnprintable(reason))
+			fmt.Fprintln(c.errOut, text.EscapeUnprintable(reason))
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/proof"
+	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/absence"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/replicas"
@@ -143,7 +144,7 @@ func (r *comparison) record(report *verify.Report, failure error) {
 		run = &proof.Run{VerifyRun: run.VerifyRun}
 	}
 	if err := r.nodeClient().post(api.VerifyRunPath, run, nil); err != nil {
-		fmt.Fprintln(r.errOut, "The cluster has not recorded this result:", escapeUnprintable(err.Error()))
+		fmt.Fprintln(r.errOut, "The cluster has not recorded this result:", text.EscapeUnprintable(err.Error()))
 	}
 }
 

@@ -45,7 +45,7 @@ var bufferTexts = map[verify.Buffer]string{verify.Central: "in central backlog",
 // say prints a wrapped paragraph. It escapes unprintable characters, because the text may contain names from the
 // network.
 func (c *invocation) say(format string, args ...any) {
-	c.out.printWrapped("", "", escapeUnprintable(fmt.Sprintf(format, args...)))
+	c.out.printWrapped("", "", text.EscapeUnprintable(fmt.Sprintf(format, args...)))
 }
 
 // printReport prints, for each group, what was compared, the harmless differences, and the findings, which are the
@@ -65,7 +65,7 @@ func (r *comparison) printReport(report *verify.Report) {
 		}
 		for _, d := range g.Differences {
 			line := fmt.Sprintf("%s %s, such as %s", text.Count(d.Samples, "sample"), kindTexts[d.Kind], shortSeries(d))
-			r.out.printWrapped("", "- ", escapeUnprintable(line))
+			r.out.printWrapped("", "- ", text.EscapeUnprintable(line))
 			r.printReasons("  ", d.Reasons)
 		}
 		if len(g.Findings) > 0 {
@@ -199,7 +199,7 @@ func mainReason(reasons verify.Reasons) string {
 func (r *comparison) printReasons(indent string, reasons verify.Reasons) {
 	for _, c := range reasons {
 		line := fmt.Sprintf("%s: %s (%s, such as %s)", c.Reason, c.Reason.Explain(), text.Count(c.Samples, "sample"), metricOf(c.Example))
-		r.out.printWrapped("", indent+"- ", escapeUnprintable(line))
+		r.out.printWrapped("", indent+"- ", text.EscapeUnprintable(line))
 	}
 }
 

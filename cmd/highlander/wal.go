@@ -252,7 +252,7 @@ func printEntryJSON(w io.Writer, e walEntry) error {
 	if err := encoder.Encode(e); err != nil {
 		return err
 	}
-	_, err := io.WriteString(w, escapeUnprintable(line.String()))
+	_, err := io.WriteString(w, text.EscapeUnprintable(line.String()))
 	return err
 }
 

@@ -43,8 +43,8 @@ var nodeParts = [][]string{
 
 // tools orders the packages below cmd/internal/tools in the same way.
 var tools = [][]string{
-	{"client", "audit/compare"}, {"audit/fetch", "bundle", "doctor"}, {"audit/replicas", "audit/absence"}, {"audit/walk"},
-	{"audit/verify"}, {"audit/refill"},
+	{"client", "clusterplan", "openmetrics", "audit/compare"}, {"audit/fetch", "bundle", "doctor"},
+	{"audit/replicas", "audit/absence"}, {"audit/walk"}, {"audit/verify"}, {"audit/refill"},
 }
 
 // roomsOf orders the packages below an area's folder internal. Each imports only earlier ones.

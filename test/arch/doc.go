@@ -9,6 +9,7 @@
 //
 //	node:   text ◀─ api ◀─ proof ◀─ loop ◀─ disk ◀─ gate ◀─ failover ◀─ problems ◀─ status ◀─ web, admin
 //	tools:  text ◀─ api ◀─ proof ◀─ client, compare ◀─ fetch, doctor ◀─ replicas, absence ◀─ walk ◀─ verify ◀─ refill
+//	        text ◀─ api ◀─ proof ◀─ clusterplan, openmetrics
 //
 // The same holds for the rooms below egress/internal, and for those below ingest/internal:
 //

@@ -1,4 +1,4 @@
-package main
+package clusterplan
 
 import (
 	"fmt"
@@ -15,19 +15,20 @@ import (
 // nextSteps tells the operator what to do with the files of `cluster init`. A release test runs the indented commands.
 type nextSteps struct {
 	out   io.Writer
-	plan  *clusterPlan
-	proxy haproxyPlan
+	plan  *Plan
+	proxy HAProxy
 }
 
-// print lists the files that `cluster init` has written, and explains how to start the new nodes. For a new cluster it
-// then shows two ways to connect Prometheus, and for an existing cluster what must be updated.
-func (s nextSteps) print() {
+// PrintNextSteps lists the files that `cluster init` has written, and explains how to start the new nodes. For a new
+// cluster it then shows two ways to connect Prometheus, and for an existing cluster what must be updated.
+func PrintNextSteps(out io.Writer, plan *Plan, proxy HAProxy) {
+	s := nextSteps{out: out, plan: plan, proxy: proxy}
 	var written []string
-	for _, n := range s.plan.added {
-		written = append(written, s.pathOf(n.name)+"/")
+	for _, n := range s.plan.Added {
+		written = append(written, s.pathOf(n.Name)+"/")
 	}
-	if s.proxy.isNew {
-		written = append(written, s.pathOf(haproxyFile))
+	if s.proxy.IsNew {
+		written = append(written, s.pathOf(HAProxyFile))
 	}
 	fmt.Fprintf(s.out, "Wrote %s. Keep this directory to add nodes later. Do not copy %s to any node.\n",
 		text.List(written), s.pathOf("ca.key"))
@@ -37,7 +38,7 @@ func (s nextSteps) print() {
 	} else {
 		s.printStart()
 	}
-	if len(s.plan.existing) > 0 {
+	if len(s.plan.Existing) > 0 {
 		s.printChanges()
 		return
 	}
@@ -46,11 +47,11 @@ func (s nextSteps) print() {
 }
 
 // isLocal reports whether the whole cluster runs on this machine. Either all nodes have loopback addresses or none has.
-func (s nextSteps) isLocal() bool { return s.plan.added[0].isLocal() }
+func (s nextSteps) isLocal() bool { return s.plan.Added[0].isLocal() }
 
 // pathOf returns a path within the directory of `cluster init`, quoted for a shell if necessary.
 func (s nextSteps) pathOf(parts ...string) string {
-	return text.ShellWord(filepath.Join(append([]string{s.plan.dir}, parts...)...))
+	return text.ShellWord(filepath.Join(append([]string{s.plan.Dir}, parts...)...))
 }
 
 // printOtherFiles lists the files that a copied configuration refers to, and that `cluster init` does not write.
@@ -58,7 +59,7 @@ func (s nextSteps) printOtherFiles() {
 	var lines []string
 	for key, path := range s.plan.files {
 		if !strings.HasPrefix(key, "cluster.tls.") {
-			lines = append(lines, fmt.Sprintf("    %s (%s)\n", printable(path), key))
+			lines = append(lines, fmt.Sprintf("    %s (%s)\n", text.Printable(path), key))
 		}
 	}
 	if len(lines) == 0 {
@@ -66,35 +67,35 @@ func (s nextSteps) printOtherFiles() {
 	}
 	slices.Sort(lines)
 	fmt.Fprintf(s.out, "\nEach new node also needs these files, and any files that they refer to. Copy them from %s.\n"+
-		"Relative paths start at the node's %s:\n%s", s.plan.existing[0].name, nodeFile, strings.Join(lines, ""))
+		"Relative paths start at the node's %s:\n%s", s.plan.Existing[0].Name, NodeFile, strings.Join(lines, ""))
 }
 
 func (s nextSteps) printLocalStart() {
 	fmt.Fprintln(s.out, "\nStart each node on this machine:")
-	for _, n := range s.plan.added {
-		fmt.Fprintf(s.out, "  highlander run --config.file %s\n", s.pathOf(n.name, nodeFile))
+	for _, n := range s.plan.Added {
+		fmt.Fprintf(s.out, "  highlander run --config.file %s\n", s.pathOf(n.Name, NodeFile))
 	}
-	fmt.Fprintf(s.out, "\nSee the cluster:\n  highlander status --config.file %s\n", s.pathOf(s.plan.added[0].name, nodeFile))
+	fmt.Fprintf(s.out, "\nSee the cluster:\n  highlander status --config.file %s\n", s.pathOf(s.plan.Added[0].Name, NodeFile))
 }
 
 // printStart prints the commands that copy the files of each new node to its machine, and start the node there.
 func (s nextSteps) printStart() {
 	fmt.Fprintln(s.out, "\nCopy the files to each machine:")
-	for _, n := range s.plan.added {
-		files := s.pathOf(n.name)
-		if len(s.plan.existing) == 0 {
-			files += " " + s.pathOf(haproxyFile)
+	for _, n := range s.plan.Added {
+		files := s.pathOf(n.Name)
+		if len(s.plan.Existing) == 0 {
+			files += " " + s.pathOf(HAProxyFile)
 		}
-		fmt.Fprintf(s.out, "  scp -r %s %s\n", files, text.ShellWord(net.JoinHostPort(n.host(), "")))
+		fmt.Fprintf(s.out, "  scp -r %s %s\n", files, text.ShellWord(net.JoinHostPort(n.Host(), "")))
 	}
 	fmt.Fprintln(s.out, "\nStart each node there, with the package installed:")
-	for _, n := range s.plan.added {
+	for _, n := range s.plan.Added {
 		fmt.Fprintf(s.out, "  sudo install -m 640 -g highlander -t /etc/highlander %s/* && "+
-			"sudo systemctl enable --now highlander\n", n.name)
+			"sudo systemctl enable --now highlander\n", n.Name)
 	}
-	first := s.plan.added[0]
+	first := s.plan.Added[0]
 	fmt.Fprintf(s.out, "or without it, as a user who may write to %s:\n  highlander run --config.file %s/%s\n",
-		packagedData, first.name, nodeFile)
+		packagedData, first.Name, NodeFile)
 	fmt.Fprintf(s.out, "\nSee the cluster:\n  highlander status --url http://%s\n", first.web)
 }
 
@@ -102,10 +103,10 @@ func (s nextSteps) printStart() {
 // remote_write entry that points to it.
 func (s nextSteps) printHAProxy() {
 	if s.isLocal() {
-		fmt.Fprintf(s.out, "\nStart HAProxy in front of the nodes:\n  haproxy -f %s\n", s.pathOf(haproxyFile))
+		fmt.Fprintf(s.out, "\nStart HAProxy in front of the nodes:\n  haproxy -f %s\n", s.pathOf(HAProxyFile))
 	} else {
 		fmt.Fprintf(s.out, "\nStart HAProxy on the machine of each Prometheus server. It needs %s, and the packages highlander and haproxy:\n"+
-			"  sudo install -D -m 644 -t %s %[1]s && sudo systemctl enable --now highlander-haproxy\n", haproxyFile, haproxyDir)
+			"  sudo install -D -m 644 -t %s %[1]s && sudo systemctl enable --now highlander-haproxy\n", HAProxyFile, haproxyDir)
 	}
 	fmt.Fprintf(s.out, "\nAdd this to each server's configuration; the second server of a pair has highlander_source=b:\n"+
 		"  remote_write:\n    - url: %s\n", writeURL(s.proxy.listen, "prod", "a"))
@@ -115,9 +116,9 @@ func (s nextSteps) printHAProxy() {
 // of one server apart, so a single node needs none.
 func (s nextSteps) printPaths() {
 	fmt.Fprintln(s.out, "\nOr, without HAProxy, let each server write to every node. See docs/clusters.md for the cost.\n  remote_write:")
-	for _, n := range s.plan.added {
-		path := "&highlander_path=" + n.name
-		if len(s.plan.added) == 1 {
+	for _, n := range s.plan.Added {
+		path := "&highlander_path=" + n.Name
+		if len(s.plan.Added) == 1 {
 			path = ""
 		}
 		fmt.Fprintf(s.out, "    - url: %s%s\n", writeURL(n.web, "prod", "a"), path)
@@ -135,11 +136,11 @@ func (s nextSteps) printChanges() {
 	fmt.Fprintln(s.out, "That list comes from the folders here. Check it against `highlander cluster status`, and delete removed nodes\n"+
 		"from it, also in the new files.")
 	fmt.Fprintf(s.out, "\nIf your servers write through HAProxy, add this to all three backends in %s/%s\n"+
-		"on their machines, and delete the lines of removed nodes:\n", haproxyDir, haproxyFile)
-	for _, n := range s.plan.added {
+		"on their machines, and delete the lines of removed nodes:\n", haproxyDir, HAProxyFile)
+	for _, n := range s.plan.Added {
 		fmt.Fprintf(s.out, "    %s\n", strings.Join(n.haproxyServers(s.proxy.allowsDNSLines), "\n    "))
 	}
-	if s.proxy.allowsDNSLines && !s.proxy.hasResolvers && slices.ContainsFunc(s.plan.added, plannedNode.hasDNSName) {
+	if s.proxy.allowsDNSLines && !s.proxy.hasResolvers && slices.ContainsFunc(s.plan.Added, Node.hasDNSName) {
 		fmt.Fprintln(s.out, "Add this section at the end of that file, unless it already has one:")
 		for line := range strings.Lines(resolversSection) {
 			fmt.Fprint(s.out, "    ", line)
@@ -147,8 +148,8 @@ func (s nextSteps) printChanges() {
 	}
 	fmt.Fprintln(s.out, "Then reload it:\n  sudo systemctl reload highlander-haproxy")
 	fmt.Fprintln(s.out, "\nIf your servers have paths, add this to each, with its own group, source and write_relabel_configs:")
-	for _, n := range s.plan.added {
-		fmt.Fprintf(s.out, "    - url: %s&highlander_path=%s\n", writeURL(n.web, "GROUP", "SOURCE"), n.name)
+	for _, n := range s.plan.Added {
+		fmt.Fprintf(s.out, "    - url: %s&highlander_path=%s\n", writeURL(n.web, "GROUP", "SOURCE"), n.Name)
 	}
 }
 

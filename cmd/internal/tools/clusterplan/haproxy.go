@@ -1,4 +1,4 @@
-package main
+package clusterplan
 
 import (
 	"bytes"
@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	haproxyFile = "haproxy.cfg"
-	// haproxyDir is the directory from which highlander-haproxy.service reads haproxyFile.
+	// HAProxyFile is the name of the HAProxy configuration in the directory of a Plan.
+	HAProxyFile = "haproxy.cfg"
+	// haproxyDir is the directory from which highlander-haproxy.service reads HAProxyFile.
 	haproxyDir         = "/etc/highlander-haproxy"
 	defaultHAProxyPort = 6747
 )
@@ -46,22 +47,24 @@ const resolversSection = `resolvers dns
 	hold nx 20d
 `
 
-// haproxyPlan is the HAProxy that runs beside each Prometheus server.
-type haproxyPlan struct {
+// HAProxy is the configuration of the proxy that runs beside each Prometheus server.
+type HAProxy struct {
+	Path    string
+	Content []byte
+	IsNew   bool // an existing file stays as it is, because the operator may have edited it
+
 	listen string // the address to which the server writes
-	file   newFile
-	isNew  bool // an existing file stays as it is, because the operator may have edited it
 	// allowsDNSLines is false if the installed file may be from release 1.8.0 or earlier, which has one line per node.
 	allowsDNSLines bool
 	hasResolvers   bool // the existing file has that section
 }
 
-// planHAProxy prepares the HAProxy configuration for all nodes of the plan, without writing it. An existing file is
+// PrepareHAProxy prepares the HAProxy configuration for all nodes of the plan, without writing it. An existing file is
 // kept, because the operator may have edited it. For a new cluster, an existing file with other content is an error.
-func planHAProxy(plan *clusterPlan) (haproxyPlan, error) {
-	nodes := slices.Concat(plan.existing, plan.added)
+func PrepareHAProxy(plan *Plan) (HAProxy, error) {
+	nodes := slices.Concat(plan.Existing, plan.Added)
 	port := findUnusedPort(nodes, defaultHAProxyPort)
-	proxy := haproxyPlan{listen: loopbackAddress(port), file: newFile{path: filepath.Join(plan.dir, haproxyFile)}}
+	proxy := HAProxy{listen: loopbackAddress(port), Path: filepath.Join(plan.Dir, HAProxyFile)}
 	var servers strings.Builder
 	for _, n := range nodes {
 		for _, line := range n.haproxyServers(true) {
@@ -69,49 +72,49 @@ func planHAProxy(plan *clusterPlan) (haproxyPlan, error) {
 		}
 	}
 	resolvers := ""
-	if slices.ContainsFunc(nodes, plannedNode.hasDNSName) {
+	if slices.ContainsFunc(nodes, Node.hasDNSName) {
 		resolvers = resolversComment + resolversSection + "\n"
 	}
-	proxy.file.content = []byte(strings.NewReplacer(
+	proxy.Content = []byte(strings.NewReplacer(
 		"{{resolvers}}\n", resolvers,
 		"{{listen}}", proxy.listen, "{{stats}}", loopbackAddress(findUnusedPort(nodes, port+1)), "{{servers}}\n", servers.String(),
 	).Replace(haproxyTemplate))
 
-	existing, err := os.ReadFile(proxy.file.path)
-	proxy.isNew = errors.Is(err, fs.ErrNotExist)
+	existing, err := os.ReadFile(proxy.Path)
+	proxy.IsNew = errors.Is(err, fs.ErrNotExist)
 	proxy.allowsDNSLines = bytes.Contains(existing, []byte("srv_name,field(1,:)"))
 	proxy.hasResolvers = bytes.Contains(existing, []byte("\nresolvers dns"))
 	switch {
-	case proxy.isNew:
+	case proxy.IsNew:
 	case err != nil:
 		return proxy, err
-	case len(plan.existing) == 0 && !bytes.Equal(existing, proxy.file.content):
-		return proxy, errors.New(proxy.file.path + " exists, and is not for these nodes; move it away, or use --dir; nothing was changed")
+	case len(plan.Existing) == 0 && !bytes.Equal(existing, proxy.Content):
+		return proxy, errors.New(proxy.Path + " exists, and is not for these nodes; move it away, or use --dir; nothing was changed")
 	}
 	return proxy, nil
 }
 
 // haproxyServers returns the node's lines in a backend of the HAProxy configuration. They point to the node's web port.
 // resolversComment explains why a host name needs two.
-func (n plannedNode) haproxyServers(allowsDNSLines bool) []string {
-	lines := []string{"server " + n.name + " " + n.web}
+func (n Node) haproxyServers(allowsDNSLines bool) []string {
+	lines := []string{"server " + n.Name + " " + n.web}
 	if allowsDNSLines && n.hasDNSName() {
 		// HAProxy prefers IPv6 by default, even on a machine without an IPv6 route.
 		const options = " resolvers dns init-addr none resolve-prefer ipv4 resolve-opts allow-dup-ip"
-		lines = append(lines, "server "+n.name+":dns "+n.web+options)
+		lines = append(lines, "server "+n.Name+":dns "+n.web+options)
 	}
 	return lines
 }
 
-func (n plannedNode) hasDNSName() bool {
+func (n Node) hasDNSName() bool {
 	host, _, _ := net.SplitHostPort(n.web)
 	return net.ParseIP(host) == nil && !n.isLocal()
 }
 
 // findUnusedPort returns the lowest port, starting at port, that no node uses. HAProxy may share a machine with any
 // node.
-func findUnusedPort(nodes []plannedNode, port int) int {
-	isUsedBy := func(n plannedNode) bool {
+func findUnusedPort(nodes []Node, port int) int {
+	isUsedBy := func(n Node) bool {
 		suffix := ":" + strconv.Itoa(port)
 		return strings.HasSuffix(n.address, suffix) || strings.HasSuffix(n.web, suffix)
 	}

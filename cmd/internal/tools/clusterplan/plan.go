@@ -1,4 +1,4 @@
-package main
+package clusterplan
 
 import (
 	"bytes"
@@ -17,8 +17,12 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/config"
 )
+
+// NodeFile is the name of the configuration file in the folder of a node.
+const NodeFile = "highlander.yml"
 
 const (
 	defaultClusterPort = "6746"
@@ -27,38 +31,40 @@ const (
 	packagedData = "/var/lib/highlander"
 )
 
-// clusterPlan describes the nodes that already have a folder in dir, and the nodes that `cluster init` adds.
-type clusterPlan struct {
-	dir             string
-	existing, added []plannedNode
+// Plan describes the nodes that already have a folder in Dir, and the nodes that `cluster init` adds.
+type Plan struct {
+	Dir             string
+	Existing, Added []Node
 	joined          []string  // the addresses in cluster.join of the existing nodes
 	template        yaml.Node // an existing node's file; new nodes copy all but its node-specific keys
 	destinations    []config.RemoteWrite
 	files           map[string]string // the paths that the template refers to, by key
 }
 
-type plannedNode struct {
-	name    string
+// Node is an existing or new node of a Plan.
+type Node struct {
+	Name    string
 	address string // of the cluster port, as the other nodes dial it
 	web     string // address of the web port, as clients dial it
 }
 
-func (n plannedNode) host() string {
+// Host returns the DNS name or IP address at which the other nodes reach the node.
+func (n Node) Host() string {
 	host, _, _ := net.SplitHostPort(n.address)
 	return host
 }
 
 // isLocal reports whether the node has a loopback address, which means that all nodes run on this machine.
-func (n plannedNode) isLocal() bool {
-	ip, err := netip.ParseAddr(n.host())
-	return n.host() == "localhost" || err == nil && ip.IsLoopback()
+func (n Node) isLocal() bool {
+	ip, err := netip.ParseAddr(n.Host())
+	return n.Host() == "localhost" || err == nil && ip.IsLoopback()
 }
 
-// readPlan reads the folders that earlier runs of `cluster init` have written to dir. Such a folder has the name of its
+// Read reads the folders that earlier runs of `cluster init` have written to dir. Such a folder has the name of its
 // node, a configuration file and a certificate. The plan lists these nodes as existing, and has all their cluster.join
 // addresses in joined. The first node's file becomes the template for new nodes, and supplies the destinations.
-func readPlan(dir string) (*clusterPlan, error) {
-	plan := &clusterPlan{dir: dir}
+func Read(dir string) (*Plan, error) {
+	plan := &Plan{Dir: dir}
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -68,13 +74,13 @@ func readPlan(dir string) (*clusterPlan, error) {
 		if _, err := os.Stat(filepath.Join(dir, name, name+".crt")); err != nil {
 			continue
 		}
-		file := filepath.Join(dir, name, nodeFile)
+		file := filepath.Join(dir, name, NodeFile)
 		content, err := os.ReadFile(file)
 		if err != nil {
 			return nil, err
 		}
 		cfg, _, err := config.Parse(content)
-		if err == nil && len(plan.existing) == 0 {
+		if err == nil && len(plan.Existing) == 0 {
 			plan.destinations, err = cfg.RemoteWrite, yaml.Unmarshal(content, &plan.template)
 			plan.files = cfg.Files()
 		}
@@ -82,11 +88,11 @@ func readPlan(dir string) (*clusterPlan, error) {
 			return nil, fmt.Errorf("%s: %w", file, err)
 		}
 		address := cmp.Or(cfg.Cluster.AdvertiseAddress, cfg.Cluster.BindAddress)
-		n := plannedNode{name, address, cfg.Web.ListenAddress}
+		n := Node{name, address, cfg.Web.ListenAddress}
 		if host, port, _ := net.SplitHostPort(n.web); host == "" || net.ParseIP(host).IsUnspecified() {
-			n.web = net.JoinHostPort(n.host(), port)
+			n.web = net.JoinHostPort(n.Host(), port)
 		}
-		plan.existing = append(plan.existing, n)
+		plan.Existing = append(plan.Existing, n)
 		plan.joined = append(plan.joined, cfg.Cluster.Join...)
 	}
 	return plan, nil
@@ -96,13 +102,13 @@ func readPlan(dir string) (*clusterPlan, error) {
 var hostName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
 
 // parseNode reads NAME=HOST or NAME=HOST:PORT.
-func parseNode(argument string) (plannedNode, error) {
+func parseNode(argument string) (Node, error) {
 	name, address, _ := strings.Cut(argument, "=")
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		host, port = strings.Trim(address, "[]"), defaultClusterPort
 	}
-	n := plannedNode{name: name, address: net.JoinHostPort(host, port)}
+	n := Node{Name: name, address: net.JoinHostPort(host, port)}
 	isIP := net.ParseIP(host) != nil
 	isName := hostName.MatchString(host) && strings.Trim(host, "0123456789.") != ""
 	if name == "" || !isIP && !isName {
@@ -111,106 +117,106 @@ func parseNode(argument string) (plannedNode, error) {
 	if slices.Contains([]string{"ca", "ca.crt", "ca.key"}, name) {
 		return n, fmt.Errorf("%s: this name is reserved for the CA", argument)
 	}
-	if name == haproxyFile {
+	if name == HAProxyFile {
 		return n, fmt.Errorf("%s: this name is reserved for the HAProxy configuration", argument)
 	}
 	cfg := config.Default()
 	cfg.Node.ID, cfg.Cluster.AdvertiseAddress = name, n.address
 	if err := cfg.Validate(); err != nil {
-		return n, fmt.Errorf("%s: %w", printable(argument), err)
+		return n, fmt.Errorf("%s: %w", text.Printable(argument), err)
 	}
 	return n, nil
 }
 
-// addNodes adds the nodes named by the arguments. It skips a node that already exists with the same address, so that
+// AddNodes adds the nodes named by the arguments. It skips a node that already exists with the same address, so that
 // the original command can be repeated with an additional node.
-func (p *clusterPlan) addNodes(arguments []string) error {
+func (p *Plan) AddNodes(arguments []string) error {
 	for _, argument := range arguments {
 		n, err := parseNode(argument)
 		if err != nil {
 			return err
 		}
-		if slices.ContainsFunc(p.existing, func(o plannedNode) bool { return o.name == n.name && o.address == n.address }) {
+		if slices.ContainsFunc(p.Existing, func(o Node) bool { return o.Name == n.Name && o.address == n.address }) {
 			continue
 		}
-		for _, other := range slices.Concat(p.existing, p.added) {
+		for _, other := range slices.Concat(p.Existing, p.Added) {
 			if conflict := describeConflict(n, other); conflict != "" {
 				return fmt.Errorf("%s: %s", argument, conflict)
 			}
 		}
-		p.added = append(p.added, n)
+		p.Added = append(p.Added, n)
 	}
 	if n := len(p.addresses()); n > config.NodesMax {
 		return fmt.Errorf("expected at most %d nodes, got %d", config.NodesMax, n)
 	}
-	for i := range p.added {
-		p.added[i].web = p.findWebAddress(p.added[i])
+	for i := range p.Added {
+		p.Added[i].web = p.findWebAddress(p.Added[i])
 	}
 	return nil
 }
 
 // describeConflict returns why the new node n cannot be in one cluster with other, or an empty string if it can.
-func describeConflict(n, other plannedNode) string {
+func describeConflict(n, other Node) string {
 	switch {
-	case n.name == other.name:
-		return fmt.Sprintf("there is a node %s at %s already", other.name, other.address)
+	case n.Name == other.Name:
+		return fmt.Sprintf("there is a node %s at %s already", other.Name, other.address)
 	case n.isLocal() != other.isLocal():
-		return fmt.Sprintf("%s is at %s: expected loopback addresses for all nodes or for none", other.name, other.address)
-	case n.address == other.address, n.host() == other.host() && !n.isLocal():
+		return fmt.Sprintf("%s is at %s: expected loopback addresses for all nodes or for none", other.Name, other.address)
+	case n.address == other.address, n.Host() == other.Host() && !n.isLocal():
 		return fmt.Sprintf("%s is already on that host: expected a machine for each node; to try a cluster on one "+
-			"machine, use 127.0.0.1, 127.0.0.2, … or 127.0.0.1:7001, 127.0.0.1:7002, …", other.name)
+			"machine, use 127.0.0.1, 127.0.0.2, … or 127.0.0.1:7001, 127.0.0.1:7002, …", other.Name)
 	}
 	return ""
 }
 
 // findWebAddress returns the web address for n: its host, with the first port that no node uses there. The search
 // counts down from the default web port or, for a local node, from the port just below its cluster port.
-func (p *clusterPlan) findWebAddress(n plannedNode) string {
+func (p *Plan) findWebAddress(n Node) string {
 	port := defaultWebPort
 	if _, own, _ := net.SplitHostPort(n.address); n.isLocal() {
 		port, _ = strconv.Atoi(own) // parseNode has checked it
 		port--
 	}
 	for ; ; port-- { // this ends, because each node has only two ports
-		address := net.JoinHostPort(n.host(), strconv.Itoa(port))
-		hasIt := func(other plannedNode) bool { return other.address == address || other.web == address }
-		if !slices.ContainsFunc(slices.Concat(p.existing, p.added), hasIt) {
+		address := net.JoinHostPort(n.Host(), strconv.Itoa(port))
+		hasIt := func(other Node) bool { return other.address == address || other.web == address }
+		if !slices.ContainsFunc(slices.Concat(p.Existing, p.Added), hasIt) {
 			return address
 		}
 	}
 }
 
-// setDestinations sets the destination URLs of a new cluster. For an existing cluster, urls must be empty or match the
-// URLs that its nodes already have.
-func (p *clusterPlan) setDestinations(urls []string) error {
+// SetDestinations sets the destination URLs of a new cluster. For an existing cluster, urls must be empty or match the
+// URLs that its nodes already have. Errors name flag as the origin of the URLs.
+func (p *Plan) SetDestinations(flag string, urls []string) error {
 	cfg := config.Default()
 	if len(urls) > config.DestinationsMax {
-		return fmt.Errorf("--%s: expected at most %d destinations, got %d", remoteWriteURL, config.DestinationsMax, len(urls))
+		return fmt.Errorf("--%s: expected at most %d destinations, got %d", flag, config.DestinationsMax, len(urls))
 	}
 	for i, url := range urls {
-		cfg.AddRemoteWrite(url, "--"+remoteWriteURL)
+		cfg.AddRemoteWrite(url, "--"+flag)
 		cfg.RemoteWrite[i].Name = "lts"
 		if i > 0 {
 			cfg.RemoteWrite[i].Name = fmt.Sprint("lts-", i+1)
 		}
 	}
-	if len(p.existing) == 0 {
+	if len(p.Existing) == 0 {
 		p.destinations = cfg.RemoteWrite
 		return cfg.Validate()
 	}
 	isSame := func(a, b config.RemoteWrite) bool { return a.URL == b.URL }
 	if len(urls) > 0 && !slices.EqualFunc(cfg.RemoteWrite, p.destinations, isSame) {
 		return fmt.Errorf("--%s: node %s has other destinations; omit the flag to give new nodes the same ones",
-			remoteWriteURL, p.existing[0].name)
+			flag, p.Existing[0].Name)
 	}
 	return nil
 }
 
 // addresses returns cluster.join for the new nodes, without duplicates: the addresses that the existing nodes already
 // list there, and then the cluster address of every existing and added node.
-func (p *clusterPlan) addresses() (all []string) {
+func (p *Plan) addresses() (all []string) {
 	listed := slices.Clone(p.joined)
-	for _, n := range slices.Concat(p.existing, p.added) {
+	for _, n := range slices.Concat(p.Existing, p.Added) {
 		listed = append(listed, n.address)
 	}
 	for _, address := range listed {
@@ -231,15 +237,15 @@ const verifyComment = `
 #  refill_gaps: true
 `
 
-// configurationOf returns the configuration file of a new node. If the cluster already has nodes, it is a copy of an
+// ConfigurationOf returns the configuration file of a new node. If the cluster already has nodes, it is a copy of an
 // existing node's file, with the new node's own name, addresses and paths. A node on a loopback address keeps its data
 // in its folder; any other node uses the paths of the Linux package.
-func (p *clusterPlan) configurationOf(n plannedNode) ([]byte, error) {
+func (p *Plan) ConfigurationOf(n Node) ([]byte, error) {
 	_, port, _ := net.SplitHostPort(n.address)
 	_, webPort, _ := net.SplitHostPort(n.web)
 	data, web, bind := packagedData, ":"+webPort, net.JoinHostPort("0.0.0.0", port)
 	if n.isLocal() {
-		folder, err := filepath.Abs(filepath.Join(p.dir, n.name))
+		folder, err := filepath.Abs(filepath.Join(p.Dir, n.Name))
 		if err != nil {
 			return nil, err
 		}
@@ -253,9 +259,9 @@ func (p *clusterPlan) configurationOf(n plannedNode) ([]byte, error) {
 		root = p.template.Content[0]
 	}
 	for _, setting := range [][2]string{
-		{"node.id", n.name}, {"storage.path", data}, {"web.listen_address", web},
+		{"node.id", n.Name}, {"storage.path", data}, {"web.listen_address", web},
 		{"cluster.bind_address", bind}, {"cluster.advertise_address", n.address},
-		{"cluster.tls.ca_file", "ca.crt"}, {"cluster.tls.cert_file", n.name + ".crt"}, {"cluster.tls.key_file", n.name + ".key"},
+		{"cluster.tls.ca_file", "ca.crt"}, {"cluster.tls.cert_file", n.Name + ".crt"}, {"cluster.tls.key_file", n.Name + ".key"},
 	} {
 		findOrAddKey(root, setting[0]).SetString(setting[1])
 	}
@@ -263,7 +269,7 @@ func (p *clusterPlan) configurationOf(n plannedNode) ([]byte, error) {
 	if join := p.addresses(); len(join) > 1 { // a single node starts its cluster only without cluster.join
 		err = findOrAddKey(root, "cluster.join").Encode(join)
 	}
-	if len(p.existing) == 0 {
+	if len(p.Existing) == 0 {
 		list := []map[string]string{}
 		for _, r := range p.destinations {
 			list = append(list, map[string]string{"name": r.Name, "url": r.URL})
@@ -276,15 +282,15 @@ func (p *clusterPlan) configurationOf(n plannedNode) ([]byte, error) {
 	if err := errors.Join(err, encoder.Encode(root), encoder.Close()); err != nil {
 		return nil, err
 	}
-	if len(p.existing) == 0 {
+	if len(p.Existing) == 0 {
 		file.WriteString(verifyComment)
 	}
 	cfg, _, err := config.Parse(file.Bytes())
-	if err == nil && len(p.existing) == 0 { // a copied file may name files that are only on the nodes
+	if err == nil && len(p.Existing) == 0 { // a copied file may name files that are only on the nodes
 		err = cfg.Validate()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("configuration of %s: %w", n.name, err)
+		return nil, fmt.Errorf("configuration of %s: %w", n.Name, err)
 	}
 	return file.Bytes(), nil
 }

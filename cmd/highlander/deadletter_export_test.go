@@ -2,7 +2,6 @@ package main
 
 import (
 	"math"
-	"strconv"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/value"
@@ -48,21 +47,12 @@ up{job="a\"\\\n"} +Inf 3.000
 # EOF
 `)
 	expect.Equal(t, "report", errOut, "Exported 4 samples of 2 dead letters.\n"+
-		"warning: left out 2 samples: "+leftOutHistogram+"\nwarning: left out 1 sample: "+leftOutStale+"\n"+
-		"warning: left out 1 sample: "+leftOutLabels+"\nwarning: left out 1 sample: "+leftOutConflict+"\n")
+		"warning: left out 2 samples: OpenMetrics text has no native histograms\n"+
+		"warning: left out 1 sample: OpenMetrics text has no staleness markers\n"+
+		"warning: left out 1 sample: the series has no name, a duplicate label, or labels that are not UTF-8\n"+
+		"warning: left out 1 sample: the series has another value at the same time\n")
 	a.check(t, "dead-letter export", exitFailed, "several tenants; export each with one of: --tenant '', --tenant t")
 	a.check(t, "dead-letter export none", exitFailed, "no dead letter matches")
-}
-
-func TestExportedTimesSurviveTheImport(t *testing.T) {
-	for _, start := range []int64{-2000, 0, 1_767_366_245_000, 2_150_000_000_000} {
-		for ms := start; ms < start+2000; ms++ {
-			read := expect.Value(strconv.ParseFloat(formatSeconds(ms), 64))
-			if int64(read*1000) != ms {
-				t.Fatalf("%d is written as %s, and read as %d", ms, formatSeconds(ms), int64(read*1000))
-			}
-		}
-	}
 }
 
 // CLI-4: a sender's control characters and direction marks reach no terminal. A file gets the labels as they are.

@@ -1,9 +1,11 @@
-package main
+// Package openmetrics converts remote-write bodies to OpenMetrics text, for `dead-letter export`.
+package openmetrics
 
 import (
 	"bufio"
 	"cmp"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strconv"
@@ -16,6 +18,7 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
@@ -29,8 +32,8 @@ const (
 
 var leftOutReasons = []string{leftOutHistogram, leftOutStale, leftOutLabels, leftOutConflict}
 
-// openMetrics collects the samples of remote-write bodies, and writes them in the order that an import needs.
-type openMetrics struct {
+// Export collects the samples of remote-write bodies, and writes them in the order that an import needs.
+type Export struct {
 	series  map[seriesText][]prompb.Sample
 	leftOut map[string]int // samples, by reason
 }
@@ -39,31 +42,32 @@ type openMetrics struct {
 // start of a line.
 type seriesText struct{ name, whole string }
 
-func newOpenMetrics() *openMetrics {
-	return &openMetrics{series: map[seriesText][]prompb.Sample{}, leftOut: map[string]int{}}
+// New returns an empty Export.
+func New() *Export {
+	return &Export{series: map[seriesText][]prompb.Sample{}, leftOut: map[string]int{}}
 }
 
-// addBody adds the samples of a compressed remote-write body.
-func (m *openMetrics) addBody(protocol wire.Protocol, body []byte) error {
+// AddBody adds the samples of a compressed remote-write body.
+func (e *Export) AddBody(protocol wire.Protocol, body []byte) error {
 	raw, err := wire.Decompress(nil, body, api.LetterDecodedMax)
 	if err != nil {
 		return err
 	}
 	if protocol == wire.V2 {
-		return m.addV2(raw)
+		return e.addV2(raw)
 	}
 	var request prompb.WriteRequest
 	if err := request.Unmarshal(raw); err != nil {
 		return err
 	}
 	for _, s := range request.Timeseries {
-		m.addSeries(s.Labels, s.Samples, len(s.Histograms))
+		e.addSeries(s.Labels, s.Samples, len(s.Histograms))
 	}
 	return nil
 }
 
 // addV2 adds the samples of a decompressed remote write 2.0 request, whose labels are references to a table of symbols.
-func (m *openMetrics) addV2(raw []byte) error {
+func (e *Export) addV2(raw []byte) error {
 	var request writev2.Request
 	if err := request.Unmarshal(raw); err != nil {
 		return err
@@ -80,23 +84,23 @@ func (m *openMetrics) addV2(raw []byte) error {
 		for i, sample := range s.Samples {
 			samples[i] = prompb.Sample{Timestamp: sample.Timestamp, Value: sample.Value}
 		}
-		m.addSeries(labels, samples, len(s.Histograms))
+		e.addSeries(labels, samples, len(s.Histograms))
 	}
 	return nil
 }
 
-// addSeries collects the samples of a series, and counts in m.leftOut those that OpenMetrics text cannot represent.
-func (m *openMetrics) addSeries(labels []prompb.Label, samples []prompb.Sample, histograms int) {
-	m.leftOut[leftOutHistogram] += histograms
+// addSeries collects the samples of a series, and counts in e.leftOut those that OpenMetrics text cannot represent.
+func (e *Export) addSeries(labels []prompb.Label, samples []prompb.Sample, histograms int) {
+	e.leftOut[leftOutHistogram] += histograms
 	series, isValid := formatSeries(labels)
 	for _, sample := range samples {
 		switch {
 		case !isValid:
-			m.leftOut[leftOutLabels]++
+			e.leftOut[leftOutLabels]++
 		case value.IsStaleNaN(sample.Value): // written as NaN, it would become a sample
-			m.leftOut[leftOutStale]++
+			e.leftOut[leftOutStale]++
 		default:
-			m.series[series] = append(m.series[series], sample)
+			e.series[series] = append(e.series[series], sample)
 		}
 	}
 }
@@ -133,46 +137,57 @@ func formatSeries(labels []prompb.Label) (series seriesText, isValid bool) {
 	return series, series.name != ""
 }
 
-// countUnprintable returns the number of series whose labels could control a terminal.
-func (m *openMetrics) countUnprintable() (count int) {
-	for series := range m.series {
-		if escapeUnprintable(series.whole) != series.whole {
+// CountUnprintable returns the number of series whose labels could control a terminal.
+func (e *Export) CountUnprintable() (count int) {
+	for series := range e.series {
+		if text.EscapeUnprintable(series.whole) != series.whole {
 			count++
 		}
 	}
 	return count
 }
 
-// escapeLabels escapes unprintable characters. The output is then safe for a terminal, but no longer suitable for an
+// EscapeLabels escapes unprintable characters. The output is then safe for a terminal, but no longer suitable for an
 // import.
-func (m *openMetrics) escapeLabels() {
-	escaped := make(map[seriesText][]prompb.Sample, len(m.series))
-	for series, samples := range m.series {
-		series.whole = escapeUnprintable(series.whole)
+func (e *Export) EscapeLabels() {
+	escaped := make(map[seriesText][]prompb.Sample, len(e.series))
+	for series, samples := range e.series {
+		series.whole = text.EscapeUnprintable(series.whole)
 		escaped[series] = samples
 	}
-	m.series = escaped
+	e.series = escaped
 }
 
-// write writes all series as OpenMetrics text, each with its samples in the order of time, and returns the number of
+// Write writes all series as OpenMetrics text, each with its samples in the order of time, and returns the number of
 // samples. Of several samples with the same timestamp only the first is written, as when several destinations have
-// refused it; one with a different value is counted in m.leftOut. Errors are left to the Flush of out.
-func (m *openMetrics) write(out *bufio.Writer) (written int) {
+// refused it; one with a different value is counted in LeftOut. Errors are left to the Flush of out.
+func (e *Export) Write(out *bufio.Writer) (written int) {
 	byName := func(a, b seriesText) int { return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.whole, b.whole)) }
-	for _, series := range slices.SortedFunc(maps.Keys(m.series), byName) {
-		samples := m.series[series]
+	for _, series := range slices.SortedFunc(maps.Keys(e.series), byName) {
+		samples := e.series[series]
 		slices.SortStableFunc(samples, func(a, b prompb.Sample) int { return cmp.Compare(a.Timestamp, b.Timestamp) })
 		for i, s := range samples {
 			if i == 0 || s.Timestamp != samples[i-1].Timestamp {
 				fmt.Fprintln(out, series.whole, strconv.FormatFloat(s.Value, 'g', -1, 64), formatSeconds(s.Timestamp))
 				written++
 			} else if cmp.Compare(s.Value, samples[i-1].Value) != 0 {
-				m.leftOut[leftOutConflict]++
+				e.leftOut[leftOutConflict]++
 			}
 		}
 	}
 	fmt.Fprintln(out, "# EOF")
 	return written
+}
+
+// LeftOut yields each reason for which samples are missing from the text, with their number. Call it after Write.
+func (e *Export) LeftOut() iter.Seq2[string, int] {
+	return func(yield func(string, int) bool) {
+		for _, reason := range leftOutReasons {
+			if n := e.leftOut[reason]; n > 0 && !yield(reason, n) {
+				return
+			}
+		}
+	}
 }
 
 // formatSeconds formats milliseconds as seconds. Prometheus parses the seconds as a float, multiplies by 1000 and
