@@ -179,6 +179,26 @@ func (h *Handler) admitOrForward(w http.ResponseWriter, r *http.Request, rq *req
 	return admit(r.Context(), l, rq)
 }
 
+// admitRead processes a request on the leader if its body was read before the gate was checked.
+func (h *Handler) admitRead(r *http.Request, l *leadership, rq *request) (route.Answer, error) {
+	if rq.isCompact {
+		block := h.budget.NewBuffer()
+		defer block.Release()
+		if err := h.restoreCompact(l, rq, block); err != nil {
+			return route.Answer{}, err
+		}
+	}
+	if mayBeProbe(r) {
+		if samples, isProbe := parseProbe(rq.Body, rq.Protocol); isProbe {
+			return h.answerProbe(r, rq, samples)
+		}
+	}
+	if err := h.passGate(l, rq); err != nil {
+		return route.Answer{}, err
+	}
+	return admit(r.Context(), l, rq)
+}
+
 // passGate is the first step of a request on the leader. It returns an error while no write can be accepted.
 func (h *Handler) passGate(l *leadership, rq *request) error {
 	h.change.end()

@@ -59,26 +59,6 @@ func parseProbe(body []byte, protocol wire.Protocol) (samples uint64, isProbe bo
 	return 1, len(labels) == 1 && labels[0].Value == probeSeries
 }
 
-// admitRead processes a request on the leader if its body was read before the gate was checked.
-func (h *Handler) admitRead(r *http.Request, l *leadership, rq *request) (route.Answer, error) {
-	if rq.isCompact {
-		block := h.budget.NewBuffer()
-		defer block.Release()
-		if err := h.restoreCompact(l, rq, block); err != nil {
-			return route.Answer{}, err
-		}
-	}
-	if mayBeProbe(r) {
-		if samples, isProbe := parseProbe(rq.Body, rq.Protocol); isProbe {
-			return h.answerProbe(r, rq, samples)
-		}
-	}
-	if err := h.passGate(l, rq); err != nil {
-		return route.Answer{}, err
-	}
-	return admit(r.Context(), l, rq)
-}
-
 func (h *Handler) answerProbe(r *http.Request, rq *request, samples uint64) (route.Answer, error) {
 	if err := rq.CheckAccess(rq.From.Group); err != nil {
 		return route.Answer{}, err
