@@ -10,10 +10,8 @@ import (
 
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/sitelink"
 )
-
-// probeSeries is the series that Probe writes to. One sample of it harms no storage.
-const probeSeries = "highlander_doctor"
 
 // Probe sends one sample to a destination at once, not through the log. If the destination refuses it, the error has the answer. tooOld
 // says whether the sample was refused only for its time. With the zero time, the request has no series.
@@ -50,11 +48,12 @@ func sendProbe(
 func probeBody(protocol wire.Protocol, ms int64) ([]byte, error) {
 	if protocol == wire.V2 {
 		return (&writev2.Request{
-			Symbols:    []string{"", "__name__", probeSeries},
+			Symbols:    []string{"", "__name__", sitelink.ProbeSeries},
 			Timeseries: []writev2.TimeSeries{{LabelsRefs: []uint32{1, 2}, Samples: []writev2.Sample{{Value: 1, Timestamp: ms}}}},
 		}).Marshal()
 	}
 	return (&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
-		Labels: []prompb.Label{{Name: "__name__", Value: probeSeries}}, Samples: []prompb.Sample{{Value: 1, Timestamp: ms}},
+		Labels:  []prompb.Label{{Name: "__name__", Value: sitelink.ProbeSeries}},
+		Samples: []prompb.Sample{{Value: 1, Timestamp: ms}},
 	}}}).Marshal()
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/internal/route"
+	"github.com/highlander-io/highlander/internal/sitelink"
 )
 
 type tableRow struct {
@@ -51,7 +52,7 @@ func writeAnswer(w http.ResponseWriter, a route.Answer, protocol wire.Protocol) 
 		header.Set("Allow", row.allow)
 	}
 	if a.Backlog != "" {
-		header.Set(headerBacklog, a.Backlog)
+		header.Set(sitelink.HeaderBacklog, a.Backlog)
 	}
 	if a.HangUp {
 		header.Set("Connection", "close")

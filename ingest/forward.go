@@ -20,6 +20,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/internal/decode"
 	"github.com/highlander-io/highlander/ingest/internal/route"
 	"github.com/highlander-io/highlander/internal/compact"
+	"github.com/highlander-io/highlander/internal/sitelink"
 )
 
 // ForwardPath is the path on the leader's cluster port to which followers forward write requests.
@@ -100,7 +101,7 @@ func cutOffError(cause error) error {
 func (rq *request) forwardedHeader(r *http.Request) http.Header {
 	header := make(http.Header, 8)
 	for name, values := range r.Header {
-		isOwn := slices.Contains([]string{headerGroup, headerSource, headerWeight, headerBacklog}, name)
+		isOwn := slices.Contains([]string{headerGroup, headerSource, headerWeight, sitelink.HeaderBacklog}, name)
 		if isOwn || rq.options.namesTenant(name) || rq.options.whyHeaderIsIgnored(name) != "" {
 			header[name] = values
 		}
@@ -170,7 +171,7 @@ func readLeaderAnswer(resp *http.Response) (a route.Answer, err error) {
 		return a, errors.New("the leader responded with " + resp.Status)
 	}
 	a = route.Answer{Outcome: route.Outcome(known), Reason: strings.TrimSpace(string(reason))}
-	a.Backlog = resp.Header.Get(headerBacklog)
+	a.Backlog = resp.Header.Get(sitelink.HeaderBacklog)
 	for i, name := range writtenHeaders {
 		a.Written[i], _ = strconv.ParseUint(resp.Header.Get(name), 10, 64) // the count is 0 if its header is missing, as in a 503
 	}

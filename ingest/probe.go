@@ -15,25 +15,18 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/internal/route"
+	"github.com/highlander-io/highlander/internal/sitelink"
 )
 
 // A probe is a write with which another highlander tests this one. It is authorized like any write, but leaves no
 // trace: it is not stored, creates no source, and does not show that a source is alive. It needs no room in the log.
 //
-// A probe is normally empty. Releases up to 1.8.0 also send single samples of probeSeries that are up to a year old.
-// The storage would refuse those, and this cluster would report data at risk.
-const (
-	probeSeries   = "highlander_doctor"
-	probeBytesMax = 96
-)
+// A probe is normally empty. Releases up to 1.8.0 also send single samples of sitelink.ProbeSeries that are up to a
+// year old. The storage would refuse those, and this cluster would report data at risk.
+const probeBytesMax = 96
 
-const (
-	// headerBacklog in a probe asks which of the sender's samples are not delivered yet. In the response, it has their
-	// periods as JSON. Its name avoids the prefix X-Highlander-, because 1.8.0 reports unknown headers with that prefix.
-	headerBacklog = "Highlander-Backlog"
-	// backlogTimeout bounds the search of the log.
-	backlogTimeout = 3 * time.Second
-)
+// backlogTimeout bounds the search of the log.
+const backlogTimeout = 3 * time.Second
 
 // mayBeProbe reports whether a request can be a probe, judging by its headers.
 func mayBeProbe(r *http.Request) bool {
@@ -49,14 +42,14 @@ func parseProbe(body []byte, protocol wire.Protocol) (samples uint64, isProbe bo
 	}
 	if protocol == wire.V2 {
 		var v2 writev2.Request
-		return 1, v2.Unmarshal(raw) == nil && slices.Equal(v2.Symbols, []string{"", "__name__", probeSeries})
+		return 1, v2.Unmarshal(raw) == nil && slices.Equal(v2.Symbols, []string{"", "__name__", sitelink.ProbeSeries})
 	}
 	var v1 prompb.WriteRequest
 	if v1.Unmarshal(raw) != nil || len(v1.Timeseries) != 1 {
 		return 0, false
 	}
 	labels := v1.Timeseries[0].Labels
-	return 1, len(labels) == 1 && labels[0].Value == probeSeries
+	return 1, len(labels) == 1 && labels[0].Value == sitelink.ProbeSeries
 }
 
 func (h *Handler) answerProbe(r *http.Request, rq *request, samples uint64) (route.Answer, error) {
@@ -64,7 +57,7 @@ func (h *Handler) answerProbe(r *http.Request, rq *request, samples uint64) (rou
 		return route.Answer{}, err
 	}
 	a := route.Answer{Outcome: route.Accepted, Written: route.WrittenCounts{samples}}
-	if r.Header.Get(headerBacklog) == "" || h.undelivered == nil {
+	if r.Header.Get(sitelink.HeaderBacklog) == "" || h.undelivered == nil {
 		return a, nil
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), backlogTimeout)

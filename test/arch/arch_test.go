@@ -16,13 +16,17 @@ const module = "github.com/highlander-io/highlander/"
 // codec is the private package that the sender and the receiver of the compact encoding share.
 const codec = "internal/compact"
 
+// sitelink is the private package with the names that a sending and a receiving highlander share.
+const sitelink = "internal/sitelink"
+
 // allowed lists for each area of the repository the areas that its packages may import. Every package belongs to one area.
 var allowed = map[string][]string{
 	"cmd/highlander": {"cmd/server", "cmd/internal", "config", "wal", "fsm"},
 	"cmd/internal":   {"docs", "config", "cluster", "wal", "fsm", "ingest", "egress", codec},
 	"cmd/server":     {"cmd/internal", "config", "cluster", "wal", "fsm", "ingest", "egress", codec},
-	"ingest":         {"fsm", codec},
-	"egress":         {"fsm", codec},
+	"ingest":         {"fsm", codec, sitelink},
+	"egress":         {"fsm", codec, sitelink},
+	sitelink:         {},
 	codec:            {},
 	"fsm":            {},
 	"wal":            {},
@@ -157,15 +161,17 @@ var forAllTests = []string{
 // All imports between packages follow the drawing of the package comment.
 func TestImportsFollowTheDrawing(t *testing.T) {
 	out := listPackages(t,
-		`{{$p := .ImportPath}}{{range .Imports}}{{$p}} {{.}}{{"\n"}}{{end}}{{range .TestImports}}{{$p}} {{.}} test{{"\n"}}{{end}}{{range .XTestImports}}{{$p}} {{.}} test{{"\n"}}{{end}}`)
+		`{{$p := .ImportPath}}{{println $p}}{{range .Imports}}{{$p}} {{.}}{{"\n"}}{{end}}{{range .TestImports}}{{$p}} {{.}} test{{"\n"}}{{end}}{{range .XTestImports}}{{$p}} {{.}} test{{"\n"}}{{end}}`)
 	seen := map[string]bool{}
 	for line := range strings.Lines(out) {
 		fields := strings.Fields(line)
+		if len(fields) == 1 { // each package has such a line, even if it imports nothing
+			seen[areaOf(fields[0])] = true
+		}
 		if len(fields) < 2 {
 			continue
 		}
 		from, to, forTests := fields[0], fields[1], len(fields) > 2
-		seen[areaOf(from)] = true
 		if v := violation(from, to); v != "" && !(forTests && (to == from || slices.Contains(forAllTests, to))) {
 			t.Error(v)
 		}
@@ -219,6 +225,8 @@ func TestForbiddenImportsAreFound(t *testing.T) {
 		{"ingest/tracker", "ingest/internal/merge", true},
 		{"ingest", "egress", true},
 		{"egress/client", codec, false},
+		{"egress/client", sitelink, false},
+		{sitelink, "fsm", true},
 		{"fsm", codec, true},
 		{"ingest", "wal", true},
 		{"fsm", "fsm/wire", false},

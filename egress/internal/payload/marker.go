@@ -12,6 +12,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/sitelink"
 )
 
 // Marker returns a probe that asks whether a time is too old. Its series is named after that time, and so has no other
@@ -22,7 +23,7 @@ func (c *Contents) Marker(like Series, at int64, protocol wire.Protocol) (*Reque
 	for _, l := range c.body.Labels(int(like.records[0]), nil) {
 		b.Set(l.Name, l.Value)
 	}
-	b.Set("__name__", "highlander_doctor").Set("highlander_probe", strconv.FormatInt(at, 10))
+	b.Set("__name__", sitelink.ProbeSeries).Set("highlander_probe", strconv.FormatInt(at, 10))
 	raw, err := encodeMarker(b.Labels(), at, protocol)
 	p := Piece{Account: &Account{Group: c.Account.Group, Index: c.Account.Index}}
 	p.Body = wire.Compress(nil, raw)
