@@ -130,6 +130,9 @@ func violation(from, to string) string {
 	if a == "cmd/internal" && (to == module+"cmd/server/port" || to == module+"ingest/holes") {
 		return ""
 	}
+	if from == module+"cmd/internal/node/datadir" && to == module+"cluster/raftstore" {
+		return ""
+	}
 	if roomsOf[a] != nil && isAgainstRooms(a, from, to) {
 		return from + " imports " + to + ", against the order of the rooms"
 	}
@@ -229,6 +232,8 @@ func TestForbiddenImportsAreFound(t *testing.T) {
 		{sitelink, "fsm", true},
 		{"fsm", codec, true},
 		{"ingest", "wal", true},
+		{"cmd/internal/node/datadir", "cluster/raftstore", false},
+		{"cmd/internal/node/status", "cluster/raftstore", true},
 		{"fsm", "fsm/wire", false},
 		{"fsm/wire", "fsm", false},
 		{"fsm", "wal", true},

@@ -20,4 +20,5 @@
 // Only its parent and the other sub-packages of that parent may import a sub-package. An exception is fsm/wire: packages that may import
 // fsm may import it too. Only cmd/server connects the parts of a node. cmd/highlander may also import config, and wal and fsm to read the
 // files of a stopped node. The tools may import ingest/holes, whose rules they share with a node.
+// cmd/internal/node/datadir may import cluster/raftstore, to replace files durably.
 package arch

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/highlander-io/highlander/cluster/raftstore"
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -32,13 +33,9 @@ func ReadSites(dir string) (sites []fsm.GroupID, err error) {
 
 // WriteSites replaces the list of groups whose sender is another highlander. A crash leaves the old or the new list.
 func WriteSites(dir string, sites []fsm.GroupID) error {
-	path := filepath.Join(dir, sitesFile)
-	file, err := os.OpenFile(path+".tmp", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o640)
+	content, err := json.Marshal(sites)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(json.NewEncoder(file).Encode(sites), file.Sync(), file.Close()); err != nil {
-		return err
-	}
-	return os.Rename(file.Name(), path)
+	return raftstore.ReplaceFile(filepath.Join(dir, sitesFile), append(content, '\n'))
 }
