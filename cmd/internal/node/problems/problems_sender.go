@@ -65,7 +65,7 @@ func reportRejectedPair(l *Observation, item ingest.Ignored, report func(api.Pro
 }
 
 // explainByLabel extends a group's problem if some label differs between the group's servers. That label is the likely
-// cause, so the action is replaced too.
+// cause, so the action is replaced too. It needs no ownLabelAdvice, because the label already separates their series.
 func (l *Observation) explainByLabel(p api.Problem, group fsm.GroupID) api.Problem {
 	label, isFound := l.DifferingLabels[group]
 	if !isFound {

@@ -173,7 +173,8 @@ func findSourceTwice(l *Observation, report func(api.Problem)) {
 		}
 		if c.Apart {
 			effect = "they scrape different targets, and none of them has a standby"
-			action = "Give each pair of servers its own group: add ?highlander_group=NAME to its remote_write url." + queueWarning
+			action = "Give each pair of servers its own group: add ?highlander_group=NAME to its remote_write url." +
+				ownLabelAdvice + queueWarning
 		}
 		report(l.explainByLabel(api.Problem{Subject: SubjectOf(c.Group, c.Source), Text: who + ": " + effect, Action: action}, c.Group))
 	}
