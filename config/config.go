@@ -156,7 +156,7 @@ const (
 
 // Standby has the settings of the standby buffer and the cutoffs.
 type Standby struct {
-	BufferBytes    Bytes    `yaml:"buffer_bytes"` // size of the standby buffer on disk; 0: a tenth of storage.max_bytes
+	BufferBytes    Bytes    `yaml:"buffer_bytes"` // size of the standby buffer; 0: a tenth of storage.max_bytes
 	Margin         Duration `yaml:"margin"`       // how long delivered samples stay in the log for cutoffs; it must be longer than the longest scrape interval
 	ClockSkewGuard Duration `yaml:"clock_skew_guard"`
 }

@@ -61,7 +61,7 @@ sources:
     # - {tenants: ["*"], groups: ["edge-*"], failover_timeout: 5m, max_lag: 10m, preempt_after: 10m, fill: false}
 
 standby:
-  buffer_bytes: 0                   # disk space for the recent samples of standbys; 0: a tenth of storage.max_bytes
+  buffer_bytes: 0                   # space for the recent samples of standbys; 0: a tenth of storage.max_bytes
   margin: 90s                       # must exceed the longest scrape interval and the sources' remote_timeout
   clock_skew_guard: 500ms           # how far the clocks of two sources may differ
 
