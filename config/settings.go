@@ -99,7 +99,7 @@ var settings = []Setting{
 	{Key: "sources.fill", Usage: "store a standby's samples when the current source misses scrapes"},
 	{Key: "sources.fill_max_bytes", Usage: "`SIZE` memory that the leader may use for fills; a series takes up to 120 bytes"},
 
-	{Key: "standby.buffer_bytes", Usage: "`SIZE` disk space for the recent samples of standbys (default: a tenth of storage.max_bytes)"},
+	{Key: "standby.buffer_bytes", Usage: "`SIZE` space for the recent samples of standbys (default: a tenth of storage.max_bytes)"},
 	{Key: "standby.margin", Usage: "`TIME` how long delivered samples stay in the log for a switchover; must exceed the longest scrape interval and the sources' remote_timeout"},
 	{Key: "standby.clock_skew_guard", Usage: "`TIME` how far the clocks of two sources may differ"},
 
