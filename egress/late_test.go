@@ -202,7 +202,7 @@ func TestFailedControlSampleConfirmsNoWindow(t *testing.T) {
 	for _, status := range []int{503, 429, 401} {
 		run(t, fmt.Sprint(status), func(t *testing.T) {
 			s := newLateSite(t, func(w *write) answer {
-				if time.Since(time.UnixMilli(w.samples[0].t)) > 24*time.Hour {
+				if len(w.samples) > 0 && time.Since(time.UnixMilli(w.samples[0].t)) > 24*time.Hour {
 					return answer{status: status}
 				}
 				return ok
