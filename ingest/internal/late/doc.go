@@ -41,6 +41,8 @@ import "github.com/highlander-io/highlander/fsm/wire"
 type Body struct {
 	*wire.Request
 	Hashes []uint64 // from wire.Request.AppendHashes
+	// IsStored reports whether a late batch already has a sample, so that Take must skip it. It may be nil.
+	IsStored func(series uint64, ms int64) bool
 }
 
 // hasSamples reports whether series i is valid and has samples.

@@ -185,7 +185,9 @@ func (c *Closer) Take(b Body, verdicts Verdicts) (pick []int32, lacksShard bool)
 			c.recordOutcome(s, r, why)
 			switch why {
 			case noObjection:
-				c.times = append(c.times, r.Time)
+				if b.IsStored == nil || !b.IsStored(b.Hashes[i], r.Time) {
+					c.times = append(c.times, r.Time)
+				}
 			case shardIsMissing:
 				lacksShard = true
 			}

@@ -5,6 +5,7 @@
 //	list.go       what the buffered requests of each server have
 //	cycle.go      the work for one server
 //	gap.go        a replica's samples of a gap
+//	paths.go      which of them another path has already stored
 //	imports.go    a replica's old samples of new series
 //	unrelated.go  all that a sender without a replica sends out of order
 //	backlog.go    the old scrapes of a source that may be a replica

@@ -165,6 +165,9 @@ func (s *Samples) removeLogged(d *recent.Decoded) {
 // IsEmpty reports whether the log has all samples that were searched for.
 func (s *Samples) IsEmpty() bool { return len(s.lacking) == 0 }
 
+// IsLogged reports whether the log has a sample, which must be one that was searched for.
+func (s *Samples) IsLogged(series uint64, ms int64) bool { return s.lacking[keyOf(series, ms)] == nil }
+
 // KeepOnly removes the samples from a decoded request that are in the log or in an earlier request. It returns the
 // number of remaining samples, and the hashes of their series.
 func (s *Samples) KeepOnly(rq *decode.Request, it *standby.Item) (samples uint64, series []uint64) {
