@@ -31,17 +31,30 @@ func (r *rig) waitGapClosed() {
 	})
 }
 
-// leaveGap stops the node for the duration of outage, and restarts a meanwhile. It returns long after a has resumed.
-func (r *rig) leaveGap(a, b *server, outage func()) (began time.Time) {
+type gapCause string
+
+const (
+	stoppedNode gapCause = "stopped node"
+	partition   gapCause = "partition"
+)
+
+// leaveGap blocks all writes for the duration of outage, and restarts a meanwhile. It returns long after a has resumed.
+func (r *rig) leaveGap(a, b *server, cause gapCause, outage func()) (began time.Time) {
 	r.waitScrapes(a, 4, "late") // so that the group has a rhythm
 	began = time.Now()
 	r.WaitDrained("vm")
-	r.Nodes[0].Stop()
+	if cause == stoppedNode {
+		r.Nodes[0].Stop()
+	}
+	a.isConnected.Store(false)
 	b.isConnected.Store(false)
 	outage()
 	a.process.Kill()
 	a.start()
-	r.Nodes[0].Start().WaitReady()
+	a.isConnected.Store(true)
+	if cause == stoppedNode {
+		r.Nodes[0].Start().WaitReady()
+	}
 	r.waitScrapes(a, 0, "late")
 	time.Sleep(36 * time.Second)
 	b.isConnected.Store(true)
@@ -55,7 +68,7 @@ func TestLateBatchesCloseWhatCanBeClosed(t *testing.T) {
 	atBothPaces(t, func(t *testing.T, p pace) {
 		r := startRigWithWindow(t, p)
 		a, b := r.startPair("late")
-		began, node := r.leaveGap(a, b, func() { time.Sleep(14 * p.interval) }), r.Nodes[0]
+		began, node := r.leaveGap(a, b, stoppedNode, func() { time.Sleep(14 * p.interval) }), r.Nodes[0]
 		r.waitGapClosed()
 
 		var hour []harness.Point
@@ -87,10 +100,19 @@ func TestLateBatchesCloseWhatCanBeClosed(t *testing.T) {
 func TestSeriesThatEndInAGapReachTheStorage(t *testing.T) {
 	harness.OnlyForRelease(t)
 	t.Parallel()
+	for _, cause := range []gapCause{stoppedNode, partition} {
+		t.Run(string(cause), func(t *testing.T) {
+			t.Parallel()
+			endSeriesInGap(t, cause)
+		})
+	}
+}
+
+func endSeriesInGap(t *testing.T, cause gapCause) {
 	r := startRigWithWindow(t, quick)
 	r.exporter.set("late", func(*http.Request, string, int) (string, bool) { return "pod_info 1\n", true })
 	a, b := r.startPair("late")
-	began := r.leaveGap(a, b, func() {
+	began := r.leaveGap(a, b, cause, func() {
 		time.Sleep(10 * r.interval)
 		r.exporter.set("late", nil)
 		time.Sleep(4 * r.interval)
@@ -120,7 +142,7 @@ func TestGapClosesThroughAnotherPath(t *testing.T) {
 	j.paths = []string{"1", "2"}
 	b := r.startServer("b", 0, j)
 	r.connect(a, b, "late")
-	began := r.leaveGap(a, b, func() {
+	began := r.leaveGap(a, b, stoppedNode, func() {
 		b.statusByPath.Store(&map[string]int{"1": http.StatusBadRequest})
 		time.Sleep(12 * r.interval)
 		b.statusByPath.Store(&map[string]int{"2": http.StatusBadGateway})
