@@ -6,6 +6,9 @@ import (
 	"github.com/highlander-io/highlander/fsm/wire"
 )
 
+// usualSpanMs is the time that the scrapes in a healthy sender's request span: the default of batch_send_deadline.
+const usualSpanMs = 5000
+
 // Inspection is a request whose pieces were all decoded. Only requests that are refused or too large are inspected.
 type Inspection struct {
 	Request *Request
@@ -52,6 +55,7 @@ func (r *Request) Inspect() *Inspection {
 	if in.Newest != nil {
 		in.Shape.HasRepeats, in.Shape.Series = hasRepeats || in.sharesSeries, len(in.Newest.Series)
 		in.Shape.SpansTime = in.counts.MinTime < in.counts.MaxTime
+		in.Shape.HasDelayed = in.Shape.SpansTime && in.counts.MaxTime-in.counts.MinTime > usualSpanMs
 	}
 	in.Shape.IsMixed = in.isMixed()
 	if len(good) == 1 {

@@ -95,6 +95,7 @@ type State struct {
 	IsSearchDue bool // its series were refused before, and some may be accepted by now
 	IsUncertain bool // an attempt has had an unknown outcome
 	HadRepeats  bool // it is a part of a request with several samples of a series
+	IsOfOneAge  bool // it is a part of a SplitByAge
 	Failures    int  // attempts without a verdict on the samples
 	Alone       int  // failures after which the destination accepted another group
 }
@@ -136,6 +137,7 @@ const (
 	Shrink        // divide it into N for its size
 	SplitByPiece  // into N, between groups or batches
 	SplitByTime   // into an older and a newer part
+	SplitByAge    // the same, but only once, as the last step of a search
 	SplitByKind   // into floats and histograms
 	SplitByJob    // into N
 	SplitBySeries // into N
@@ -392,6 +394,8 @@ func searchSeries(s State, f Facts, a client.Answer) Verdict {
 		return Verdict{Action: SplitBySeries, N: fanOut, Spends: true}
 	case r.Series == 1 && r.HasRepeats && (maySearch || r.MayBeRepeat) && !a.Partial && f.MaySplit:
 		return Verdict{Action: SplitByTime, Spends: true}
+	case r.HasDelayed && IsForWindow(a) && !a.Partial && !isKnown(s, a) && !s.IsOfOneAge:
+		return Verdict{Action: SplitByAge}
 	}
 	return giveUp(s, a, r.Series == 1 || s.Class == classOf(a))
 }
