@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -31,9 +32,20 @@ func testTargets(t *testing.T, p pace) {
 	r.exporter.set("timeouts", timeOutSometimes("a"))
 	r.exporter.set("cloud", flagFor("b", 2))
 	a.discover("discovery", numbers(5, 20))
+	var scrapesOfNew atomic.Int32
+	r.exporter.set("only", func(_ *http.Request, _ string, target int) (string, bool) {
+		if target == 20 {
+			scrapesOfNew.Add(1)
+		}
+		return "", true
+	})
 	b.discover("only", numbers(0, 22))
 	r.waitProblem("source_partial", "Source a", "group cut", "job cut")
 	reported := time.Since(began)
+	// If a followed within about an interval, it would not have missed a scrape, and b's first one would not be filled.
+	expect.EventuallyWithin(t, 3*p.interval+expect.Patience, "b to be two intervals ahead with a new target", func() error {
+		return expect.ErrorUnless(scrapesOfNew.Load() >= 3, "%d scrapes", scrapesOfNew.Load())
+	})
 	a.discover("only", numbers(0, 21))
 	cut := r.WaitGroup("cut", "to switch over", func(g harness.Group) bool { return g.Current == "b" })
 	switched := time.Now()
