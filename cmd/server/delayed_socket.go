@@ -1,12 +1,12 @@
 package server
 
 import (
-	"errors"
 	"log/slog"
 	"net"
 	"sync"
-	"syscall"
 	"time"
+
+	"github.com/highlander-io/highlander/cmd/internal/node/disk"
 )
 
 const socketRetryInterval = 250 * time.Millisecond
@@ -15,15 +15,11 @@ const socketRetryInterval = 250 * time.Millisecond
 // deliver its backlog, which frees space.
 func listenAdminWhenPossible(dir string, logger *slog.Logger) (net.Listener, error) {
 	socket, err := listenAdmin(dir)
-	if !isDiskFull(err) {
+	if !disk.IsFull(err) {
 		return socket, err
 	}
 	logger.Warn("the disk has no space for the admin socket; until it has, use `highlander status --url`")
 	return &delayedSocket{dir: dir}, nil
-}
-
-func isDiskFull(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
 // delayedSocket is a listener that creates the admin socket as soon as the disk has space for it.
@@ -41,7 +37,7 @@ func (d *delayedSocket) Accept() (net.Conn, error) {
 		if err == nil {
 			return socket.Accept()
 		}
-		if !isDiskFull(err) {
+		if !disk.IsFull(err) {
 			return nil, err
 		}
 		time.Sleep(socketRetryInterval)

@@ -186,10 +186,18 @@ func TestMaintenanceDiskWithAFullXFSStartsAndDrains(t *testing.T) {
 	r.wire.Split("lts")
 	r.growLog(20 << 20)
 	r.fillDisk(r.n1)
-	r.n1.Stop()
-	expect.NoError(t, disk.Fill(0))
-	expect.Error(t, os.WriteFile(filepath.Join(disk.Dir, "empty"), nil, 0o600), nil, "no space left")
-	r.n1.Start().WaitReady()
+	restart := func() {
+		r.n1.Stop()
+		expect.NoError(t, disk.Fill(0))
+		expect.Error(t, os.WriteFile(filepath.Join(disk.Dir, "empty"), nil, 0o600), nil, "no space left")
+		r.n1.Start().WaitReady()
+	}
+	for range 3 {
+		restart()
+		r.n1.Must("cluster", "status")
+	}
+	expect.NoError(t, os.Truncate(filepath.Join(r.n1.Dir, "admin.spare"), 0))
+	restart()
 	r.finish()
 	awaitOutput(t, r.n1, "cluster status", 0, "n1")
 }
