@@ -145,7 +145,7 @@ func waitSeries(t *testing.T, server, query string, want int) {
 }
 
 // No alert fires while nothing is wrong. The page about metrics and the dashboard match what a cluster shows. So that the cluster has every
-// metric, the test causes a switchover, a rejected series, refused series and samples that relabelling drops.
+// metric, the test causes a switchover, a rejected series, refused series, an unexamined sample and samples that relabelling drops.
 func TestPagesMatchARunningCluster(t *testing.T) {
 	r := harness.NewRig(t, 3)
 	to := r.Storage.Destination()
@@ -162,6 +162,20 @@ func TestPagesMatchARunningCluster(t *testing.T) {
 	if status, answer := r.Write(r.Nodes[0], "g", "b", harness.NewPoint("job", "x")); status != http.StatusBadRequest {
 		t.Fatalf("a series without a name: %d %s", status, answer)
 	}
+	causeUnexaminedSample(t, r)
 	t.Run("metrics", func(t *testing.T) { checkMetricsPage(t, r.Cluster) })
 	t.Run("dashboard", func(t *testing.T) { checkDashboardQueries(t, "http://"+p.Web) })
+}
+
+// causeUnexaminedSample makes the cluster discard a standby's sample without comparing it with the log. In a pinned group, that
+// is certain. At the switchover of any other group, it depends on timing.
+func causeUnexaminedSample(t *testing.T, r *harness.Rig) {
+	const group = "pinned"
+	point := harness.NewPoint("__name__", "on_both_servers")
+	status, response := r.Write(r.Nodes[0], group, "a", point)
+	expect.Equal(t, "status for the current source ("+response+")", status, http.StatusNoContent)
+	r.CommandUntilDone("source", "pin", group, "a")
+	status, response = r.Write(r.Nodes[0], group, "b", point)
+	expect.Equal(t, "status for the standby ("+response+")", status, http.StatusAccepted)
+	r.CommandUntilDone("source", "pin", group, "b")
 }

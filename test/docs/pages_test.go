@@ -72,14 +72,17 @@ func TestConfigurationPageShowsDefaults(t *testing.T) {
 var lastColumn = regexp.MustCompile(`(?m)[^|]*\|$`)
 
 // checkMetricsPage requires that the page about metrics lists all metrics of a node, with their types and labels.
+// Some metrics appear only after an event, so it waits for every metric on the page. If a metric is removed, delete its row
+// before running the test with -update.
 func checkMetricsPage(t *testing.T, c *harness.Cluster) {
+	listed := metricRow.FindAllStringSubmatch(readPage(t, "docs/metrics.md"), -1)
 	var table strings.Builder
-	expect.Eventually(t, "all metrics", func() error {
+	expect.Eventually(t, "all metrics of docs/metrics.md", func() error {
 		_, page, err := c.Leader().Get("/metrics")
 		parser := expfmt.NewTextParser(model.UTF8Validation)
 		families, err2 := parser.TextToMetricFamilies(strings.NewReader(page))
-		for _, last := range []string{"highlander_group_samples_rejected_total", "highlander_destination_samples_dropped_total", "highlander_destination_refused_series"} {
-			err = errors.Join(err, expect.ErrorUnless(families[last] != nil, "no %s", last))
+		for _, row := range listed {
+			err = errors.Join(err, expect.ErrorUnless(families[row[1]] != nil, "no %s", row[1]))
 		}
 		table.Reset()
 		for _, name := range slices.Sorted(maps.Keys(families)) {
