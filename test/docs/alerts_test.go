@@ -167,8 +167,8 @@ func TestPagesMatchARunningCluster(t *testing.T) {
 	t.Run("dashboard", func(t *testing.T) { checkDashboardQueries(t, "http://"+p.Web) })
 }
 
-// causeUnexaminedSample makes the cluster discard a standby's sample without comparing it with the log. In a pinned group, that
-// is certain. At the switchover of any other group, it depends on timing.
+// causeUnexaminedSample makes the cluster count a standby's sample as unexamined. The switchover of a pinned group always
+// does that when it removes the sample from the standby buffer. In any other group, it depends on timing.
 func causeUnexaminedSample(t *testing.T, r *harness.Rig) {
 	const group = "pinned"
 	point := harness.NewPoint("__name__", "on_both_servers")

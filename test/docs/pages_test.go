@@ -71,18 +71,34 @@ func TestConfigurationPageShowsDefaults(t *testing.T) {
 
 var lastColumn = regexp.MustCompile(`(?m)[^|]*\|$`)
 
+// awaitedMetrics returns the metrics that must exist before the page is compared: those that appear only after an event
+// of the test, and those on the page. With -update, the page is ignored, because it may list a removed metric.
+func awaitedMetrics(t *testing.T) []string {
+	names := []string{
+		"highlander_destination_refused_series",
+		"highlander_destination_samples_dropped_total",
+		"highlander_group_samples_rejected_total",
+		"highlander_group_standby_samples_unexamined_total",
+	}
+	if !*update {
+		for _, row := range metricRow.FindAllStringSubmatch(readPage(t, "docs/metrics.md"), -1) {
+			names = append(names, row[1])
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
 // checkMetricsPage requires that the page about metrics lists all metrics of a node, with their types and labels.
-// Some metrics appear only after an event, so it waits for every metric on the page. If a metric is removed, delete its row
-// before running the test with -update.
 func checkMetricsPage(t *testing.T, c *harness.Cluster) {
-	listed := metricRow.FindAllStringSubmatch(readPage(t, "docs/metrics.md"), -1)
+	awaited := awaitedMetrics(t)
 	var table strings.Builder
-	expect.Eventually(t, "all metrics of docs/metrics.md", func() error {
+	expect.Eventually(t, "all metrics (if one was removed or renamed, run the test with -update)", func() error {
 		_, page, err := c.Leader().Get("/metrics")
 		parser := expfmt.NewTextParser(model.UTF8Validation)
 		families, err2 := parser.TextToMetricFamilies(strings.NewReader(page))
-		for _, row := range listed {
-			err = errors.Join(err, expect.ErrorUnless(families[row[1]] != nil, "no %s", row[1]))
+		for _, name := range awaited {
+			err = errors.Join(err, expect.ErrorUnless(families[name] != nil, "no %s", name))
 		}
 		table.Reset()
 		for _, name := range slices.Sorted(maps.Keys(families)) {
