@@ -72,7 +72,7 @@ func TestConfigurationPageShowsDefaults(t *testing.T) {
 var lastColumn = regexp.MustCompile(`(?m)[^|]*\|$`)
 
 // awaitedMetrics returns the metrics that must exist before the page is compared: those that appear only after an event
-// of the test, and those on the page. With -update, the page is ignored, because it may list a removed metric.
+// of the test, and those on the page. With -update, it omits the page's rows, which may name a removed metric.
 func awaitedMetrics(t *testing.T) []string {
 	names := []string{
 		"highlander_destination_refused_series",
@@ -93,7 +93,7 @@ func awaitedMetrics(t *testing.T) []string {
 func checkMetricsPage(t *testing.T, c *harness.Cluster) {
 	awaited := awaitedMetrics(t)
 	var table strings.Builder
-	expect.Eventually(t, "all metrics (if one was removed or renamed, run the test with -update)", func() error {
+	expect.Eventually(t, "all metrics (if one was removed or renamed, check awaitedMetrics and run the test with -update)", func() error {
 		_, page, err := c.Leader().Get("/metrics")
 		parser := expfmt.NewTextParser(model.UTF8Validation)
 		families, err2 := parser.TextToMetricFamilies(strings.NewReader(page))
