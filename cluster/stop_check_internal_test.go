@@ -30,6 +30,17 @@ func TestRefusalDuringADiskReplacementNamesWhatIsMissing(t *testing.T) {
 	}
 }
 
+func TestRefusalNamesAnotherNodeAtAMembersAddress(t *testing.T) {
+	for _, other := range []string{"n4", "n30"} {
+		nodes := nodesIn("ok ok down")
+		nodes[2].Failure = "10.0.0.3:6746" + otherDirectory + "this is node " + other + " (uuid new), not uuid old"
+		got := departure{Node: "n2"}.judge(nodes, "n1").Refusal
+		if want := "n1 cannot connect to n3 (" + nodes[2].Failure + ")"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
 func TestWhetherN2MayStopOrBeRemoved(t *testing.T) {
 	for states, want := range map[string]struct{ stop, removal string }{
 		"ok ok ok":             {},
