@@ -173,7 +173,7 @@ func TestErrorSaysThatNoNodeRuns(t *testing.T) {
 func TestOKToStopSaysThatItWaitsForTheLocalNode(t *testing.T) {
 	dir := t.TempDir()
 	newTestProgram().check(t, "cluster ok-to-stop --wait 1s --storage.path "+dir, exitFailed,
-		"waiting: the node on this machine has not started yet; if that lasts, read its log (journalctl -u highlander), "+
+		"waiting: the node on this machine is not running; if that lasts, read its log (journalctl -u highlander), "+
 			"or check that its socket is "+filepath.Join(dir, "admin.sock"))
 }
 
