@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 )
 
@@ -177,10 +178,17 @@ func (s *scanner) metricForError(c *labelCheck) string {
 	return " in metric \"" + shortenForError(s.r.textAt(c.metric)) + "\""
 }
 
-// shortenForError shortens a label name or value for an error text.
+// shortenForError shortens a label name or value for an error text. It replaces control characters, so that the text stays
+// on one line.
 func shortenForError(text string) string {
 	const most = 64
 	short := strings.ToValidUTF8(text[:min(len(text), most)], "\uFFFD")
+	short = strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return utf8.RuneError
+		}
+		return r
+	}, short)
 	if len(text) > most {
 		short += "…"
 	}

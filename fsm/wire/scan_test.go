@@ -87,6 +87,7 @@ func TestDamageNamesPlaceAndExpectation(t *testing.T) {
 		{"label of wrong type", []byte{0x0a, 2, 0x08, 1}, wire.V1,
 			"expected labels, samples, exemplars, histograms or metadata of a series, got wire type 0"},
 		{"first symbol", []byte{0x22, 1, 'a'}, wire.V2, `damaged at byte 2: expected an empty first symbol, got "a"`},
+		{"line break in the first symbol", []byte{0x22, 2, 'a', '\n'}, wire.V2, "got \"a\uFFFD\""},
 		{"packed number cut off", []byte{0x2a, 5, 0x0a, 1, 0x80, 0x01, 0x00}, wire.V2, "expected packed numbers that end with their field"},
 		{"symbol after a series", []byte{0x22, 0, 0x2a, 0, 0x22, 1, 'a'}, wire.V2,
 			"damaged at byte 4: expected all symbols before the first series"},
