@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
@@ -149,7 +150,13 @@ func TestJoinAndLeaveUnderLoad(t *testing.T) {
 	r.Nodes = r.Nodes[1:]
 	b.Start().WaitStandby(1)
 	r.Nodes[0].Must("source", "promote", "g", "b")
-	b.WaitAccepted(10)
+
+	// The promotion may come less than 500 ms (the clock skew guard) after a's last sample. Samples of b in that time are
+	// acknowledged and deduplicated, so b sends ten more requests than the guard can cover.
+	const guard = 500 * time.Millisecond // the default of standby.clock_skew_guard
+	last := a.Point(0, a.Next-1).Time
+	r.Rules.Missing = func(s history.Sample) bool { return last < s.Time && s.Time <= last+guard.Milliseconds() }
+	b.WaitAccepted(int64(guard/b.Step) + 10)
 	r.Finish()
 }
 
