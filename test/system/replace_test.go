@@ -2,6 +2,7 @@ package system
 
 import (
 	"fmt"
+	"net/http"
 	"os"
 	"reflect"
 	"slices"
@@ -158,6 +159,40 @@ func TestJoinAndLeaveUnderLoad(t *testing.T) {
 	r.Rules.Missing = func(s history.Sample) bool { return last < s.Time && s.Time <= last+guard.Milliseconds() }
 	b.WaitAccepted(int64(guard/b.Step) + 10)
 	r.Finish()
+	checkStoredAfter(r, b, last+guard.Milliseconds())
+}
+
+// checkStoredAfter fails the test unless the storage has every sample of the source that is newer than the cutoff, in
+// Unix milliseconds. Unlike Rig.Finish, it also requires the samples that got 202, which a switchover must backfill.
+func checkStoredAfter(r *harness.Rig, source *harness.Source, cutoff int64) {
+	r.T.Helper()
+	stored := map[history.Sample]bool{}
+	for _, s := range r.Storage.Log.History().Received {
+		stored[s] = true
+	}
+	var expected, buffered int
+	var missing []history.Sample
+	for _, request := range r.Log.History().Requests {
+		for _, s := range request.Samples {
+			if request.Source != source.Name || s.Time <= cutoff {
+				continue
+			}
+			expected++
+			if slices.Contains(request.Answers, http.StatusAccepted) {
+				buffered++
+			}
+			if !stored[s] {
+				missing = append(missing, s)
+			}
+		}
+	}
+	r.T.Logf("%s sent %d samples after the cutoff, and %d of them got 202", source.Name, expected, buffered)
+	if expected == 0 {
+		r.T.Errorf("%s sent no sample after the cutoff", source.Name)
+	}
+	if len(missing) > 0 {
+		r.T.Errorf("%d samples of %s are missing from the storage, first %+v", len(missing), source.Name, missing[0])
+	}
 }
 
 // A new destination gets the samples that are accepted after the reload. A destination with a new name is a new one, and the old name is
