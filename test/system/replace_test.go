@@ -114,6 +114,15 @@ func TestRecoverAfterMajorityIsLost(t *testing.T) {
 // While a source writes, a single node becomes a cluster of three. Then the leader leaves the cluster, and a restart alone does not bring
 // it back.
 func TestJoinAndLeaveUnderLoad(t *testing.T) {
+	t.Parallel()
+	t.Run("immediate promotion", func(t *testing.T) { joinAndLeaveUnderLoad(t, false) })
+	t.Run("promotion with backfill", func(t *testing.T) { joinAndLeaveUnderLoad(t, true) })
+}
+
+// joinAndLeaveUnderLoad ends with the promotion of source b. With needsBackfill, b first buffers samples that are newer
+// than the clock skew guard.
+func joinAndLeaveUnderLoad(t *testing.T, needsBackfill bool) {
+	const guard = 500 * time.Millisecond // the default of standby.clock_skew_guard
 	r := harness.NewRig(t, 3).Set("cluster", "join", []string{})
 	r.Rules = history.Rules{PerSource: true, Backfill: true}
 	first := r.Nodes[0].Start().WaitReady()
@@ -150,21 +159,27 @@ func TestJoinAndLeaveUnderLoad(t *testing.T) {
 	first.Start().WaitEnd("needs cluster.join")
 	r.Nodes = r.Nodes[1:]
 	b.Start().WaitStandby(1)
+	if needsBackfill {
+		b.WaitStandby(int64(guard/b.Step) + 5)
+	}
 	r.Nodes[0].Must("source", "promote", "g", "b")
 
 	// The promotion may come less than 500 ms (the clock skew guard) after a's last sample. Samples of b in that time are
 	// acknowledged and deduplicated, so b sends ten more requests than the guard can cover.
-	const guard = 500 * time.Millisecond // the default of standby.clock_skew_guard
 	last := a.Point(0, a.Next-1).Time
 	r.Rules.Missing = func(s history.Sample) bool { return last < s.Time && s.Time <= last+guard.Milliseconds() }
 	b.WaitAccepted(int64(guard/b.Step) + 10)
 	r.Finish()
-	checkStoredAfter(r, b, last+guard.Milliseconds())
+	backfilled := checkStoredAfter(r, b, last+guard.Milliseconds())
+	if needsBackfill && backfilled == 0 {
+		t.Error("no sample after the guard got 202, so the backfill was not tested")
+	}
 }
 
 // checkStoredAfter fails the test unless the storage has every sample of the source that is newer than the cutoff, in
 // Unix milliseconds. Unlike Rig.Finish, it also requires the samples that got 202, which a switchover must backfill.
-func checkStoredAfter(r *harness.Rig, source *harness.Source, cutoff int64) {
+// It returns the number of those samples.
+func checkStoredAfter(r *harness.Rig, source *harness.Source, cutoff int64) int {
 	r.T.Helper()
 	stored := map[history.Sample]bool{}
 	for _, s := range r.Storage.Log.History().Received {
@@ -193,6 +208,7 @@ func checkStoredAfter(r *harness.Rig, source *harness.Source, cutoff int64) {
 	if len(missing) > 0 {
 		r.T.Errorf("%d samples of %s are missing from the storage, first %+v", len(missing), source.Name, missing[0])
 	}
+	return buffered
 }
 
 // A new destination gets the samples that are accepted after the reload. A destination with a new name is a new one, and the old name is
