@@ -28,12 +28,13 @@ const (
 	Release190 = "4abcba1"
 
 	Release1100 = "cb5abcd"
+	Release1110 = "c6c2a1e"
 )
 
 // Releases lists the commits of all releases, oldest first.
 var Releases = []string{
 	Release010, Release100, Release110, Release120, Release130, Release140, Release150, Release160, Release170,
-	Release180, Release190, Release1100,
+	Release180, Release190, Release1100, Release1110,
 }
 
 // Version returns the content of the repository's VERSION file.

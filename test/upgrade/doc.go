@@ -6,7 +6,8 @@
 //	.json     what that directory holds, as a Fixture
 //	.names    the flags, keys, variables, commands, routes, JSON fields, metrics and Go names of the release
 //
-// Since 1.10.0 that directory also has the files admin.spare and disk-shrunk; see ShrinkDisk.
+// Since 1.10.0 that directory also has the files admin.spare and disk-shrunk; see ShrinkDisk. Since 1.11.0 it
+// has min-free-bytes.
 //
 // Since 1.4.0 there is a second directory, which FillWithGaps has written: .gaps.tar.gz, described by .gaps.json.
 // Since 1.5.0 there is a third, which FillWithColumns has written: .columns.tar.gz, described by .columns.json.

@@ -33,3 +33,25 @@ func TestShrunkDiskOfAReleaseIsUsedAgainOnceItHasRoom(t *testing.T) {
 		})
 	}
 }
+
+// The recorded reserve lets a node tell a raised setting from files that have grown, so a start must keep it until the
+// log fits with the new setting.
+func TestRecordedReserveOfAReleaseIsKeptUntilTheLogFits(t *testing.T) {
+	t.Parallel()
+	s, n := withFixture(t, harness.Release1110)
+	file := filepath.Join(n.Dir, "min-free-bytes")
+	recorded := string(expect.Value(os.ReadFile(file)))
+
+	n.Set("storage", "min_free_bytes", "999TiB")
+	n.Start()
+	s.checkFixtureArrives(harness.Release1110)
+	expect.Equal(t, "reserve while the log does not fit", string(expect.Value(os.ReadFile(file))), recorded)
+
+	n.Stop()
+	n.Set("storage", "min_free_bytes", "3MiB")
+	n.Start()
+	expect.Eventually(t, "the new reserve to be recorded", func() error {
+		content, err := os.ReadFile(file)
+		return expect.ErrorUnless(string(content) == "3145728\n", "content %q, error %v", content, err)
+	})
+}
