@@ -48,7 +48,7 @@ func (c *leaderChange) hold(ctx context.Context, arrived time.Time) bool {
 	}
 }
 
-// notLeadingTexts identify the 503 of a node that is not the leader. In earlier releases, only the text distinguishes
+// notLeadingTexts identify the 503 of a node that is not the leader. From a node of 1.11.0, only the text distinguishes
 // it from the 503 for a full disk.
 var notLeadingTexts = []string{"shutting down", commit.ErrNoLeader.Error(), "is not the leader", "leadership lost"}
 

@@ -66,7 +66,7 @@ func listGaps(c *invocation) error {
 	return c.out.print(list, func() {
 		switch {
 		case list.Since.IsZero():
-			c.out.printWrapped("", "", "Gaps are not recorded yet: that needs feature level 5. Upgrade all nodes.")
+			c.out.printWrapped("", "", "Gaps are not recorded yet: the cluster is still starting.")
 		case all == 0:
 			fmt.Fprintf(c.out, "No gaps since %s UTC, when the recording began.\n", timeText(list.Since))
 		case len(list.Gaps) == 0:

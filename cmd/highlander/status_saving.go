@@ -8,8 +8,7 @@ import (
 )
 
 // printSaving prints how many samples came in and how many were kept for delivery. It prints nothing unless a standby,
-// a server of an HA pair whose samples are normally not forwarded, has sent some. Nodes of older releases, or at lower
-// feature levels, do not count these samples.
+// a server of an HA pair whose samples are normally not forwarded, has sent some.
 //
 // With --wide it also shows what happened to the standbys' samples. They were stored, were already in the log from the
 // other server (covered), were missing but unsafe to store (withheld), were not compared (unexamined), or are still

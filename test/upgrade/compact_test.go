@@ -3,7 +3,6 @@ package upgrade
 import (
 	"crypto/sha256"
 	"fmt"
-	"slices"
 	"testing"
 
 	"github.com/highlander-io/highlander/test/expect"
@@ -12,10 +11,10 @@ import (
 
 const compactEncoding = "highlander-compact"
 
-// runInBothDirections runs a test with this build and each release since 1.9.0, in either order.
+// runInBothDirections runs a test with this build and each of the last two releases, in either order.
 func runInBothDirections(t *testing.T, test func(t *testing.T, from, to string)) {
 	t.Parallel()
-	for _, commit := range harness.Releases[slices.Index(harness.Releases, harness.Release190):] {
+	for commit := range rollingReleases {
 		old, this := harness.ReleaseBinary(t, commit), harness.Binary(t)
 		t.Run("from "+commit, func(t *testing.T) { test(t, old, this) })
 		t.Run("to "+commit, func(t *testing.T) { test(t, this, old) })

@@ -1,10 +1,10 @@
 // Package upgrade holds the built binary to what the releases have written and offered.
 //
-// For each release, testdata has three files, named by its commit. They are written once, and never again:
+// For each release, testdata has these files, named by its commit. They are written once, and never again:
 //
 //	.tar.gz   a whole data directory that the release's binary has written by Fill
 //	.json     what that directory holds, as a Fixture
-//	.names    the flags, keys, variables, commands, routes, JSON fields, metrics and Go names of the release
+//	.names    the flags, keys, variables, commands, routes, JSON fields and metrics of the release; only for the last one
 //
 // Since 1.10.0 that directory also has the files admin.spare and disk-shrunk; see ShrinkDisk. Since 1.11.0 it
 // has min-free-bytes.

@@ -8,7 +8,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// VerifyRunPath takes a proof.Run. Below feature level 7 the result is not kept.
+// VerifyRunPath takes a proof.Run.
 const VerifyRunPath = "/v1/verify-run"
 
 // FindingsPath takes a FindingsChange, acknowledges the open findings, and returns a FindingsEffect.

@@ -23,7 +23,7 @@ const (
 // Comparison compares a standby with the current source. The switchover rule and the status both read it.
 type Comparison struct {
 	Standby string
-	Kinship Role // the name is released, through ingest.FillStatus
+	Kinship Role
 	// IsBehind means that the standby is silent or lags, so that it seems to lack what it has not sent yet.
 	IsBehind bool
 

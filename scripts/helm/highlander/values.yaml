@@ -66,8 +66,7 @@ service:
   loadBalancerSourceRanges: []
 
 # How long a pod delays its stop while the other nodes cannot accept writes without it. 0 turns that off.
-# Default: 120 if the image's tag is 1.9.0 or later, and otherwise 0.
-stopWaitSeconds: null
+stopWaitSeconds: 120
 
 # How the probes and the PodMonitor reach the web port.
 probes:

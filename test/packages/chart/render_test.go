@@ -42,12 +42,12 @@ func loadChart(t *testing.T) *helm.Chart {
 	return c
 }
 
-// loadChartOf130 loads the chart of release 1.3.0 from the repository's history.
-func loadChartOf130(t *testing.T) *helm.Chart {
+// loadChartOf loads the chart of a release from the repository's history.
+func loadChartOf(t *testing.T, commit string) *helm.Chart {
 	t.Helper()
 	dir := t.TempDir()
 	archive := filepath.Join(dir, "release.tar")
-	if out, err := exec.Command("git", "-C", harness.Root(), "archive", "-o", archive, "4c4bd35", chartPath, "docs").CombinedOutput(); err != nil {
+	if out, err := exec.Command("git", "-C", harness.Root(), "archive", "-o", archive, commit, chartPath, "docs").CombinedOutput(); err != nil {
 		expect.Missing(t, "the repository's history: %v: %s", err, out)
 	}
 	expect.NoError(t, exec.Command("tar", "-C", dir, "-xf", archive).Run())

@@ -13,11 +13,11 @@ func TestPodWaitsForTheOtherNodesBeforeItStops(t *testing.T) {
 		hook  string
 		grace int64
 	}{
-		"image: {tag: 1.9.0}":                       {"/highlander cluster ok-to-stop --wait=120s", 150},
-		"stopWaitSeconds: 600":                      {"/highlander cluster ok-to-stop --wait=600s", 630},
-		"image: {tag: 1.8.0}":                       {"", 30},
-		"{image: {tag: 1.9.0}, stopWaitSeconds: 0}": {"", 30},
-		"{image: {tag: 1.9.0}, replicas: 1}":        {"", 30},
+		"":                      {"/highlander cluster ok-to-stop --wait=120s", 150},
+		"stopWaitSeconds: null": {"/highlander cluster ok-to-stop --wait=120s", 150},
+		"stopWaitSeconds: 600":  {"/highlander cluster ok-to-stop --wait=600s", 630},
+		"stopWaitSeconds: 0":    {"", 30},
+		"replicas: 1":           {"", 30},
 	} {
 		pod, hook := nodesOf(t, render(t, values, nil)).Template.Spec, ""
 		if lifecycle := pod.Containers[0].Lifecycle; lifecycle != nil {

@@ -8,6 +8,7 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/test/harness"
 )
 
 const (
@@ -31,17 +32,19 @@ func running(t *testing.T, o objects) objects {
 func claim(node int) string { return fmt.Sprint("PersistentVolumeClaim data-highlander-", node) }
 
 func running130(t *testing.T, values string) objects {
-	o, err := renderChart(loadChartOf130(t), withRequired(values), nil)
+	o, err := renderChart(loadChartOf(t, harness.Release130), withRequired(values), nil)
 	expect.NoError(t, err)
 	return running(t, o)
 }
 
 // With the same image no pod restarts, and nothing changes that Kubernetes holds immutable.
-func TestUpgradeFrom130KeepsThePods(t *testing.T) {
-	const values = "{spreadOverMachines: false, extraArgs: [--log.level=debug], persistence: {storageClass: fast}}"
-	old := running130(t, values)
-	reusing := loadChart(t)
-	reusing.Values = loadChartOf130(t).Values // as `helm upgrade --reuse-values` does
+func TestUpgradeFromTheLastReleaseKeepsThePods(t *testing.T) {
+	const values = "{image: {tag: 1.11.0}, spreadOverMachines: false, extraArgs: [--log.level=debug], persistence: {storageClass: fast}}"
+	released, reusing := loadChartOf(t, harness.Release1110), loadChart(t)
+	old, err := renderChart(released, withRequired(values), nil)
+	expect.NoError(t, err)
+	old = running(t, old)
+	reusing.Values = released.Values // as `helm upgrade --reuse-values` does
 	reused, err := renderChart(reusing, withRequired(values), old)
 	expect.NoError(t, err)
 	for name, o := range map[string]objects{"new defaults": render(t, values, old), "reused values": reused} {
@@ -51,12 +54,19 @@ func TestUpgradeFrom130KeepsThePods(t *testing.T) {
 	}
 }
 
+func TestReusedValuesOf130AreRefused(t *testing.T) {
+	reusing := loadChart(t)
+	reusing.Values = loadChartOf(t, harness.Release130).Values
+	_, err := renderChart(reusing, withRequired(""), running130(t, ""))
+	expect.Error(t, err, nil, "--reset-then-reuse-values")
+}
+
 func TestGracePeriodAllowsForARaisedElectionTimeout(t *testing.T) {
 	for values, want := range map[string]int64{
-		"": 30,
-		"extraArgs: [--cluster.election-timeout=12s]":                         120,
-		"extraEnv: [{name: HIGHLANDER_CLUSTER_ELECTION_TIMEOUT, value: 12s}]": 120,
-		`config: "{cluster: {election_timeout: 12s}}"`:                        120,
+		"": 150,
+		"extraArgs: [--cluster.election-timeout=12s]":                         240,
+		"extraEnv: [{name: HIGHLANDER_CLUSTER_ELECTION_TIMEOUT, value: 12s}]": 240,
+		`config: "{cluster: {election_timeout: 12s}}"`:                        240,
 	} {
 		expect.Equal(t, values, *nodesOf(t, render(t, values, nil)).Template.Spec.TerminationGracePeriodSeconds, want)
 	}

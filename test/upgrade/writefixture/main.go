@@ -4,7 +4,6 @@ package main
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"strings"
@@ -99,9 +98,6 @@ func writeNames(t *harness.Stage, commit string) {
 	s, source := upgrade.NewScenario(t, 1), harness.ReleaseSource(t, commit)
 	s.UseRelease(commit)
 	names := upgrade.ListNames(s, source, commit)
-	if commit == harness.Release010 { // packages are open to other programs since 1.0.0
-		maps.DeleteFunc(names, func(name string, _ bool) bool { return strings.HasPrefix(name, "go ") })
-	}
 	text := strings.Join(names.Lines(), "\n") + "\n"
 	expect.NoError(t, os.WriteFile(harness.FixturePath(commit, ".names"), []byte(text), 0o644))
 }

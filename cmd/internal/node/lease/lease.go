@@ -61,7 +61,7 @@ func (k *Keeper) Renew(run string) {
 }
 
 // Admit calls write if the run may write to the group, and returns ErrNotHeld otherwise. A run that claims no lease,
-// such as that of an older client, may write while nobody holds the group's lease.
+// such as that of a script, may write while nobody holds the group's lease.
 func (k *Keeper) Admit(group fsm.GroupID, run string, claimsLease bool, write func() error) error {
 	k.order.RLock()
 	defer k.order.RUnlock()

@@ -105,7 +105,7 @@ func observedPairing(g *api.GroupStatus, s *api.SourceStatus) (longest pairing) 
 // countedPairing estimates how long silent and survivor sent together, and how long the group had only one source
 // before. It uses the replicated counters, which survive a restart, and converts samples to time at the group's current
 // rate. A source is a standby only while another one sends, so its time as a standby is the time together. isKnown is
-// false below feature level 5, or before the rate is known.
+// false before the rate is known, or if the standbys' samples have not been counted.
 func (l *Observation) countedPairing(g *api.GroupStatus, silent, survivor *api.SourceStatus) (p pairing, isKnown bool) {
 	if g.AcceptedPerSecond <= 0 || g.Standby.Requests > 0 && g.StandbySamples.Sent == 0 {
 		return p, false

@@ -23,7 +23,7 @@ func (l *Observation) describeBlockedLog(subject string) (_ api.Problem, isBlock
 	var names []string
 	reports := ReadReports(l.Members)
 	for _, m := range l.Members {
-		// A node reports no refusal if it runs release 1.9.0, or if it has no room for a snapshot.
+		// A node reports no refusal if it has no room for a snapshot.
 		isStalled := m.Lag != nil && m.Lag.IsMeasured && !m.Lag.IsReceiving
 		isBlocking := reports[m.Name].RefusesEntries || isStalled && !m.Health().HasRoom
 		if m.Voter && m.Reachable && isBlocking {

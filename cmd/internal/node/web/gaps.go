@@ -43,8 +43,8 @@ type gapRow struct {
 	Timeline   template.HTML
 }
 
-// setGaps draws a one-week timeline for each destination, and for each group that the page shows. It does nothing below
-// feature level 5. list.Since, the start of the recording of gaps, is zero then. It also sets the labels of the days,
+// setGaps draws a one-week timeline for each destination, and for each group that the page shows. It does nothing
+// before the recording of gaps has begun. It also sets the labels of the days,
 // and lists the newest gaps of the week. A gap that names neither a group nor a destination appears on the timeline of
 // every destination.
 func (d *pageData) setGaps(list api.GapList) {

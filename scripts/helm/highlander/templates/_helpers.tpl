@@ -1,17 +1,11 @@
 {{/*
 Every template begins with this. It is empty for a chart that is turned off.
 
-`helm upgrade --reuse-values` takes the defaults from the installed chart too. Those of 1.3.0 lack "enabled" and the
-sections below, and get them here: without its fsGroup a pod cannot read its key.
+`helm upgrade --reuse-values` takes the defaults from the installed chart too. Those of 1.3.0 lack "enabled", and
+rendering nothing would delete the nodes.
 */}}
 {{- define "highlander.enabled" -}}
-{{- if not (hasKey .Values "enabled") -}}
-  {{- $defaults := .Files.Get "files/defaults.yaml" | fromYaml -}}
-  {{- range $key := list "podSecurityContext" "securityContext" "serviceAccount" "service" "check" "maintenance" -}}
-    {{- $_ := set $.Values $key (mergeOverwrite (get $defaults $key) (get $.Values $key | default dict)) -}}
-  {{- end -}}
-  {{- $_ := set .Values "enabled" true -}}
-{{- end -}}
+{{- if not (hasKey .Values "enabled") }}{{ fail "the chart's defaults are missing: use --reset-then-reuse-values" }}{{ end -}}
 {{- if .Values.enabled }}true{{ end -}}
 {{- end -}}
 
