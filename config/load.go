@@ -114,6 +114,9 @@ func readDocument(data []byte, d *decoder) (*yaml.Node, error) {
 	} else if !errors.Is(err, io.EOF) {
 		return nil, d.syntaxError(err)
 	}
+	if err := d.checkAliases(&doc); err != nil {
+		return nil, err
+	}
 	return doc.Content[0], nil
 }
 

@@ -45,6 +45,12 @@ func ParseWebFile(content []byte) (*WebFile, error) {
 		return nil, fmt.Errorf("line %d is in htpasswd format, but YAML needs a space after the colon: "+
 			"expected USER: HASH, indented below basic_auth_users", line)
 	}
+	var doc yaml.Node
+	if yaml.Unmarshal(content, &doc) == nil { // a syntax error is reported below
+		if err := new(decoder).checkAliases(&doc); err != nil {
+			return nil, err
+		}
+	}
 	if err := cmp.Or(yaml.Unmarshal(content, file), strict.Decode(new(web.Config))); err != nil && !errors.Is(err, io.EOF) {
 		return nil, errors.New(quotedPattern.ReplaceAllString(err.Error(), "")) // the text may contain the hash of a password
 	}
