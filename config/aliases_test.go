@@ -53,3 +53,8 @@ func TestManyDestinationsShareAnAnchor(t *testing.T) {
 	expect.Equal(t, "destinations", len(c.RemoteWrite), 30)
 	expect.Equal(t, "rules of the last one", len(c.RemoteWrite[29].WriteRelabelConfigs), 500)
 }
+
+func TestErrorInAMergedMappingIsReportedOnce(t *testing.T) {
+	_, _, err := config.Parse([]byte("node: {<<: [&a {idd: x}, *a, *a]}"))
+	expect.Equal(t, "error", fmt.Sprint(err), `line 1: unknown key "node.idd"; did you mean "id"?`)
+}

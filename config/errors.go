@@ -70,9 +70,13 @@ func (o origins) newError(key, format string, args ...any) *Error {
 // joinErrors makes one error of several, in the order of the file.
 func joinErrors(errs []*Error) error {
 	slices.SortStableFunc(errs, func(a, b *Error) int { return cmp.Compare(a.line, b.line) })
-	list := make([]error, len(errs))
-	for i, err := range errs {
-		list[i] = err
+	var list []error
+	isListed := map[Error]bool{} // merge keys can repeat an error thousands of times
+	for _, err := range errs {
+		if !isListed[*err] {
+			isListed[*err] = true
+			list = append(list, err)
+		}
 	}
 	return errors.Join(list...)
 }
