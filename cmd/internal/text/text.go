@@ -7,6 +7,9 @@ import (
 	"math"
 	"strings"
 	"time"
+
+	"golang.org/x/text/language"
+	"golang.org/x/text/message"
 )
 
 // Integer is a type of the numbers that this package writes.
@@ -78,13 +81,7 @@ func Size[T Integer](bytes T) string {
 }
 
 // Number writes a number with commas between the thousands: 184,000.
-func Number[T Integer](n T) string {
-	digits := fmt.Sprint(n)
-	for i := len(digits) - 3; i > 0; i -= 3 {
-		digits = digits[:i] + "," + digits[i:]
-	}
-	return digits
-}
+func Number[T Integer](n T) string { return message.NewPrinter(language.English).Sprintf("%d", n) }
 
 // Count writes a number of things: 1 sample, 184,000 samples.
 func Count[T Integer](n T, thing string) string {

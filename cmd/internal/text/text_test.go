@@ -15,7 +15,7 @@ func TestNumbersAndDurationsAsText(t *testing.T) {
 		text.Duration(48 * 24 * time.Hour): "48d", text.Seconds(1e12): "more than 100 years",
 		text.Size(0): "0B", text.Size(uint64(900)): "900B", text.Size(1023): "1KiB",
 		text.Size(3 << 20): "3MiB", text.Size(3 << 19): "1.5MiB", text.Size(20 << 30): "20GiB",
-		text.Number(7): "7", text.Number(184000): "184,000", text.Number(1234567): "1,234,567",
+		text.Number(7): "7", text.Number(-123): "-123", text.Number(184000): "184,000", text.Number(1234567): "1,234,567",
 		text.Count(0, "thing"): "0 things", text.Count(1, "thing"): "1 thing", text.Count(2000, "thing"): "2,000 things",
 	} {
 		if got != want {
