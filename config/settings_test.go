@@ -129,7 +129,7 @@ func TestParseBytes(t *testing.T) {
 	}{
 		{"0", 0, "0"}, {"1", 1, "1B"}, {"1024", config.KiB, "1KiB"}, {"20GiB", 20 * config.GiB, "20GiB"},
 		{"20GB", 20e9, "20GB"}, {"20 GB", 20e9, "20GB"},
-		{"1.5KiB", 1536, "1.5KiB"}, {"0.5MB", 500000, "500KB"}, {"3kB", 3000, "3KB"}, {"7B", 7, "7B"}, {"1PiB", 1 << 50, "1PiB"}, {"2TB", 2e12, "2TB"},
+		{"1.5KiB", 1536, "1KiB512B"}, {"0.5MB", 500000, "500KB"}, {"3kB", 3000, "3KB"}, {"7B", 7, "7B"}, {"1PiB", 1 << 50, "1PiB"}, {"2TB", 2e12, "2TB"},
 	} {
 		var got, again config.Bytes
 		err := got.UnmarshalText([]byte(tt.text))

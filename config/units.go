@@ -2,8 +2,6 @@ package config
 
 import (
 	"errors"
-	"math"
-	"regexp"
 	"strconv"
 	"strings"
 
@@ -35,31 +33,9 @@ func (b *Bytes) UnmarshalText(value []byte) error {
 	return err
 }
 
-// String writes the size with one unit: a binary one, or a decimal one if that is shorter or the size needs a fraction.
+// String writes the size without a fraction, as Prometheus does: 20GiB, 500MB, 1MiB512KiB. The hash of a configuration
+// is made of this text, so it must stay as every release writes it.
 func (b Bytes) String() string {
-	whole := b.inWholeUnits()
-	if !severalUnits.MatchString(whole) {
-		return whole
-	}
-	for _, unit := range []struct {
-		name string
-		size Bytes
-	}{{"TiB", 1 << 40}, {"TB", 1e12}, {"GiB", GiB}, {"GB", 1e9}, {"MiB", MiB}, {"MB", 1e6}, {"KiB", KiB}, {"KB", 1e3}} {
-		text := strconv.FormatFloat(math.Round(1000*float64(b)/float64(unit.size))/1000, 'f', -1, 64) + unit.name
-		var read Bytes
-		if b >= unit.size && read.UnmarshalText([]byte(text)) == nil && read == b {
-			return text
-		}
-	}
-	return whole
-}
-
-// severalUnits matches a size such as 183KiB108B.
-var severalUnits = regexp.MustCompile(`B[0-9]`)
-
-// inWholeUnits writes the size without a fraction, in as many units as that takes. The hash of a configuration is made
-// of this text, so it must stay as every release writes it.
-func (b Bytes) inWholeUnits() string {
 	if b == 0 {
 		return "0"
 	}

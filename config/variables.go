@@ -19,7 +19,6 @@ var variablePattern = regexp.MustCompile(`\$?\$\{([A-Za-z_][A-Za-z0-9_]*)(:-[^}]
 // In such a rule, ${name} may refer to a named group of the regex, and is then left alone.
 func (d *decoder) expandVariables(n *yaml.Node, regex string) {
 	if n.Kind == yaml.ScalarNode {
-		d.warnOfOtherSpellings(n, regex)
 		n.Value = variablePattern.ReplaceAllStringFunc(n.Value, func(reference string) string {
 			return d.valueOfVariable(reference, n.Line, regex)
 		})
@@ -30,24 +29,6 @@ func (d *decoder) expandVariables(n *yaml.Node, regex string) {
 	for i, child := range n.Content {
 		if isKey := n.Kind == yaml.MappingNode && i%2 == 0; !isKey {
 			d.expandVariables(child, regex)
-		}
-	}
-}
-
-// otherSpelling matches how other programs refer to a variable: $NAME, $(NAME), ${NAME:default}, %{NAME}.
-var otherSpelling = regexp.MustCompile(`(?:\$[{(]?|%\{)([A-Za-z_][A-Za-z0-9_]*)`)
-
-// warnOfOtherSpellings warns if a value refers to a variable that is set, but uses a syntax that is not expanded.
-func (d *decoder) warnOfOtherSpellings(n *yaml.Node, regex string) {
-	if d.getenv == nil {
-		return
-	}
-	for _, match := range otherSpelling.FindAllStringSubmatch(variablePattern.ReplaceAllString(n.Value, " "), -1) {
-		name := match[1]
-		isGroupOfRegex := strings.Contains(regex, "<"+name+">")
-		if !isGroupOfRegex && d.getenv(name) != "" {
-			d.warnOnce(n.Line, "the variable "+name+" is set, but this value is taken literally: "+
-				"only ${"+name+"} and ${"+name+":-default} are replaced")
 		}
 	}
 }
