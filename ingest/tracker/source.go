@@ -51,6 +51,7 @@ type Source struct {
 	leadsSince        time.Time // see hasOvertaken
 	servers           servers
 	sampled           servers // any series of its first requests; see NoteSeries
+	replicas          replicaValues
 	metadata          metadataStreak
 	overlap           overlapCheck
 }

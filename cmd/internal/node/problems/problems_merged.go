@@ -1,0 +1,22 @@
+package problems
+
+import (
+	"fmt"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/cmd/internal/text"
+)
+
+// findSeriesMerged finds groups in which the replica label also tells series of one server apart.
+func findSeriesMerged(l *Observation, report func(api.Problem)) {
+	for group, merged := range l.MergedSeries {
+		report(api.Problem{
+			Subject: SubjectOf(group, ""), Effect: api.DataLost,
+			Text: fmt.Sprintf("Source %s of %s sends several values of the replica label, which highlander removes: "+
+				"series that differ only in that label are merged, and lose samples", text.Name(merged.Source), GroupText(group)),
+			Detail: "The values include " + text.Names(merged.Values) + ".",
+			Action: "An exporter or a target probably has a label of that name. Use __replica__ as the replica label, in " +
+				"the servers' external_labels and in sources.labels, and remove the old name from both." + queueWarning,
+		})
+	}
+}
