@@ -142,6 +142,12 @@ func (t *Table) recordSourceUp(g *target, from sourceID, at int64) {
 // LooksScraped reports whether most series have a job and an instance, and are not results of rules.
 func (t *Table) LooksScraped() bool { return t.scrapedVotes > 0 }
 
+// LooksScrapedWithoutInstance reports whether most series would look scraped if they had an instance. The results of
+// rules often have only a job too, and not always a colon in their names. So some series must be named like a counter.
+func (t *Table) LooksScrapedWithoutInstance() bool {
+	return t.withOnlyJob.counters > 0 && t.scrapedVotes+2*t.withOnlyJob.series > 0
+}
+
 // HasTargets reports whether any source has recently sent the metric `up`.
 func (t *Table) HasTargets() bool {
 	return slices.ContainsFunc(t.sources, func(s source) bool { return s.newestUp > max(never, t.clock-stepMax) })

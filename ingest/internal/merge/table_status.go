@@ -92,7 +92,7 @@ func (u *upkeep) compare() {
 		u.changedSince = time.Time{}
 		u.hadUpAt = now
 	case hasHorizon:
-		if g.table.HasTargets() || !g.table.LooksScraped() || len(u.standbysOf(g)) == 0 {
+		if g.table.HasTargets() || len(u.standbysOf(g)) == 0 || !u.seemsToScrape() {
 			u.hadUpAt = now
 		}
 		status.LacksUp = now.Sub(u.hadUpAt) >= 2*u.deps.Tracker.Policy(g.id).MaxLag
@@ -119,6 +119,16 @@ func (u *upkeep) compare() {
 	}
 	g.status = status
 	g.replicas = replicas
+}
+
+// seemsToScrape reports whether the group's series should come with `up`. Pushed series often have a job and no
+// instance, and agents relay them. So series without an instance count only if Prometheus sends them.
+func (u *upkeep) seemsToScrape() bool {
+	if u.g.table.LooksScraped() {
+		return true
+	}
+	isPrometheus := func(s tracker.SourceStatus) bool { return s.Sender == "Prometheus" }
+	return u.g.table.LooksScrapedWithoutInstance() && slices.ContainsFunc(u.deps.Tracker.Sources(u.g.id), isPrometheus)
 }
 
 // replicasAmong returns the standbys that their comparison with the current source has shown to be replicas.
