@@ -86,7 +86,7 @@ func reportSourcesAhead(l *Observation, report func(api.Problem)) {
 			p := api.Problem{
 				Subject: SubjectOf(g.ID(), source.Name), Action: clockAdvice,
 				Text: fmt.Sprintf("The clock of source %s of %s is ahead by %s",
-					source.Name, GroupText(g.ID()), text.Seconds(source.ClockAheadSeconds)),
+					text.Name(source.Name), GroupText(g.ID()), text.Seconds(source.ClockAheadSeconds)),
 				Detail: "A standby that is more than a minute ahead does not take over.",
 			}
 			if !isStored && g.Current != "" {

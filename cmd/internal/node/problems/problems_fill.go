@@ -27,17 +27,18 @@ func reportLackingSources(l *Observation, report func(api.Problem)) (explained m
 			if f.Differ || len(f.Configurations) > 0 || isReported {
 				continue
 			}
-			effect := fmt.Sprintf("If %s fails, nobody scrapes them.", lack.Other)
+			source, other := text.Name(lack.Source), text.Name(lack.Other)
+			effect := fmt.Sprintf("If %s fails, nobody scrapes them.", other)
 			if lack.IsCurrent {
 				effect = fmt.Sprintf("The samples of %s fill the holes, but recording rules and alerts come from %s "+
-					"while it is current.", lack.Other, lack.Source)
+					"while it is current.", other, source)
 			}
 			report(l.explainByLabel(api.Problem{
 				Subject: SubjectOf(f.Group, lack.Source),
 				Text: fmt.Sprintf("Source %s of %s is missing targets%s that %s scrapes",
-					lack.Source, GroupText(f.Group), jobsText(lack.Jobs), lack.Other),
+					source, GroupText(f.Group), jobsText(lack.Jobs), other),
 				Detail: text.Count(lack.Targets, "target"),
-				Action: fmt.Sprintf("Look at the Targets page of Prometheus %s. %s", lack.Source, effect),
+				Action: fmt.Sprintf("Look at the Targets page of Prometheus %s. %s", source, effect),
 			}, f.Group))
 		}
 	}
@@ -50,7 +51,7 @@ func jobsText(jobs []string) string {
 	if len(jobs) == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" of %s %s", text.VerbForm(len(jobs), "job", "jobs"), text.List(printableNames(jobs)))
+	return fmt.Sprintf(" of %s %s", text.VerbForm(len(jobs), "job", "jobs"), text.Names(printableNames(jobs)))
 }
 
 // printableNames returns a copy of names in which unprintable characters are replaced.

@@ -97,7 +97,7 @@ func findSourceBehind(l *Observation, report func(api.Problem)) {
 				report(api.Problem{
 					Subject: subject,
 					Text: fmt.Sprintf("Source %s of %s is behind: its newest samples are %s old",
-						source.Name, GroupText(g.ID()), text.Duration(lag)),
+						text.Name(source.Name), GroupText(g.ID()), text.Duration(lag)),
 					Action: l.lagAdvice(source.Name, source.Name != g.Current, l.Lags[subject].isStuck),
 				})
 			}

@@ -56,6 +56,6 @@ func reportTogether(found []api.Problem, subject string, report func(api.Problem
 		}
 	}
 	slices.Sort(names)
-	all.Detail = text.List(append(names[:separateGroupsMax], text.Number(len(found)-separateGroupsMax)+" more")) + "."
+	all.Detail = text.Names(append(names[:separateGroupsMax], text.Number(len(found)-separateGroupsMax)+" more")) + "."
 	report(all)
 }

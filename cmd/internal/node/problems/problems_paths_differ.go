@@ -18,7 +18,7 @@ func findPathsDiffer(l *Observation, report func(api.Problem)) {
 	for _, d := range l.PathDifferences {
 		var odd, counts []string
 		for _, path := range slices.Sorted(maps.Keys(d.Samples)) {
-			name := cmp.Or(path, "no path")
+			name := text.Name(cmp.Or(path, "no path"))
 			counts = append(counts, fmt.Sprintf("%s via %s", text.Number(d.Samples[path]), name))
 			if slices.Contains(d.Odd, path) {
 				odd = append(odd, name)
@@ -29,14 +29,14 @@ func findPathsDiffer(l *Observation, report func(api.Problem)) {
 		p := api.Problem{
 			Subject: SubjectOf(d.Group, d.Source),
 			Text: fmt.Sprintf("Source %s of %s sends different samples via %s than via its other paths, so the stored series change "+
-				"when a node fails", d.Source, GroupText(d.Group), via),
+				"when a node fails", text.Name(d.Source), GroupText(d.Group), via),
 			Detail: "samples of the same period: " + strings.Join(counts, ", "),
 			Action: fmt.Sprintf("Compare the %s of Prometheus %s with its other entries: all need the same write_relabel_configs.",
 				entries, text.Name(d.Source)),
 		}
 		if d.HasOtherServer {
 			p.Text = fmt.Sprintf("Another server sends as source %s of %s via %s. Its samples are stored too whenever such a path "+
-				"is in use", d.Source, GroupText(d.Group), via)
+				"is in use", text.Name(d.Source), GroupText(d.Group), via)
 			p.Action = fmt.Sprintf("Correct highlander_source in the other server's %s.", entries)
 		}
 		p.Action += queueWarning

@@ -68,7 +68,7 @@ func abbreviatedList(names []string) string {
 	if len(names) > named {
 		names = append(names[:named-1:named-1], text.Number(len(names)-named+1)+" more")
 	}
-	return text.List(names)
+	return text.Names(names)
 }
 
 // hasUnexamined reports whether samples of a group's standbys were ever discarded without being compared with the log.
@@ -109,7 +109,8 @@ func (l *Observation) describeUnrelatedSources(f *ingest.FillStatus) api.Problem
 	}
 	var details []string
 	for _, lack := range f.Lacks[:min(len(f.Lacks), 4)] {
-		details = append(details, fmt.Sprintf("%s is missing %s%s", lack.Source, text.Count(lack.Targets, "target"), jobsText(lack.Jobs)))
+		details = append(details, fmt.Sprintf("%s is missing %s%s", text.Name(lack.Source),
+			text.Count(lack.Targets, "target"), jobsText(lack.Jobs)))
 	}
 	p.Detail = strings.Join(slices.Compact(details), "; ")
 	return p
@@ -137,7 +138,7 @@ func describeConfigurations(f *ingest.FillStatus) api.Problem {
 	return api.Problem{
 		Subject: SubjectOf(f.Group, ""),
 		Text: fmt.Sprintf("The configuration of %s differs from the current source's in %s: %s %s",
-			abbreviatedList(standbys), GroupText(f.Group), c.Standby, strings.Join(differences, "; ")),
+			abbreviatedList(standbys), GroupText(f.Group), text.Name(c.Standby), strings.Join(differences, "; ")),
 		Action: fmt.Sprintf("Reload the Prometheus that has missed a change. Until then the current source's labels, metrics and rules "+
 			"are stored. If %s has the right configuration: %s", text.Name(c.Standby), sourceCommand("promote", f.Group, c.Standby)),
 	}
@@ -149,7 +150,7 @@ func namedText(thing string, count int, names []string) string {
 	if count > len(names) {
 		names = append(names, text.Number(count-len(names))+" more")
 	}
-	return text.VerbForm(count, thing, thing+"s") + " " + text.List(names)
+	return text.VerbForm(count, thing, thing+"s") + " " + text.Names(names)
 }
 
 // withheldAdvice explains each reason to withhold samples.
@@ -203,6 +204,7 @@ func (l *Observation) describeUnnamedSenders(group fsm.GroupID, current string) 
 	const ownGroups = "Give each server its own group: add ?highlander_group=NAME&highlander_source=a to its remote_write url." +
 		ownLabelAdvice + queueWarning
 	const pairStoredTwice = "If two of them are a pair, their samples are stored twice"
+	current = text.Name(current)
 	treated := "they are treated as sources of " + GroupText(group)
 	switch f := l.fillsOf(group); {
 	case slices.Contains(l.Crowded, group):
