@@ -49,11 +49,32 @@ func (l *StreamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	if err != nil {
 		return nil, err
 	}
+	conn = &dialedConn{conn, t.UUID}
 	if !l.conns.add(conn) {
 		conn.Close()
 		return nil, net.ErrClosed
 	}
 	return &progressConn{Conn: &trackedConn{conn, &l.conns}}, nil
+}
+
+// dialedConn is a connection that this node has opened to the node with a UUID.
+type dialedConn struct {
+	net.Conn
+	uuid string
+}
+
+// CloseRemoved closes the connections that this node has opened to nodes that are no longer members. Raft keeps idle
+// connections in a pool until it uses them again, which for a removed node is never.
+func (l *StreamLayer) CloseRemoved(isMember func(uuid string) bool) {
+	l.conns.mu.Lock()
+	open := slices.Clone(l.conns.conns)
+	l.conns.mu.Unlock()
+	for _, conn := range open {
+		if dialed, is := conn.(*dialedConn); is && !isMember(dialed.uuid) {
+			l.conns.remove(conn)
+			conn.Close()
+		}
+	}
 }
 
 // Write returns when the kernel has the bytes, which it may need long to send. So an RPC gets the time that its bytes
