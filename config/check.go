@@ -233,9 +233,9 @@ func checkDestinationURLs(c *checker) {
 		if prefix := discoveryPattern.FindString(u.Host); prefix != "" {
 			c.fail(destinationKey(i, "url"), discoveryAdvice, prefix)
 		} else if c.isOwnAddress(u) {
-			c.fail(destinationKey(i, "url"), "expected the storage's URL, got highlander's own: %s", RedactURL(r.URL))
+			c.fail(destinationKey(i, "url"), "expected the storage's URL, got highlander's own: %s", ShowURL(r.URL))
 		} else if strings.Trim(u.Path, "/") == "" {
-			c.warn(destinationKey(i, "url"), "there is no path in %s; for example: %s://%s/api/v1/push (Mimir) or /api/v1/write (Prometheus)", RedactURL(r.URL), u.Scheme, u.Host)
+			c.warn(destinationKey(i, "url"), "there is no path in %s; for example: %s://%s/api/v1/push (Mimir) or /api/v1/write (Prometheus)", ShowURL(r.URL), u.Scheme, u.Host)
 		}
 	}
 }

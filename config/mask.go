@@ -8,9 +8,12 @@ import (
 
 	promconfig "github.com/prometheus/common/config"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/highlander-io/highlander/internal/urlkey"
 )
 
-// Marshal returns the configuration in the format of the file. Every secret is masked.
+// Marshal returns the configuration in the format of the file. Every secret is masked, except for the generated keys in
+// URLs: doctor and verify need those. Pass the text through HideKeys before you show it.
 func (c *Config) Marshal() ([]byte, error) {
 	masked := *c
 	masked.RemoteWrite = make([]RemoteWrite, len(c.RemoteWrite))
@@ -34,14 +37,29 @@ func (r RemoteWrite) masked() RemoteWrite {
 	r.URL = RedactURL(r.URL)
 	r.Headers = maskHeaders(r.Headers)
 	r.HTTP.HTTPHeaders = maskHTTPHeaders(r.HTTP.HTTPHeaders)
+	r.HTTP.ProxyURL = maskProxyUser(r.HTTP.ProxyURL)
 	if r.HTTP.OAuth2 != nil {
 		o := *r.HTTP.OAuth2
 		o.EndpointParams = maskValues(o.EndpointParams)
 		o.TokenURL = RedactURL(o.TokenURL)
+		o.ProxyURL = maskProxyUser(o.ProxyURL)
 		o.Claims = nil
 		r.HTTP.OAuth2 = &o
 	}
 	return r
+}
+
+// maskProxyUser hides the user of a proxy, which is often an API key.
+func maskProxyUser(proxy promconfig.URL) promconfig.URL {
+	if proxy.URL == nil || proxy.User == nil {
+		return proxy
+	}
+	masked := *proxy.URL
+	masked.User = url.User(URLMask)
+	if _, has := proxy.User.Password(); has {
+		masked.User = url.UserPassword(URLMask, URLMask)
+	}
+	return promconfig.URL{URL: &masked}
 }
 
 // tenantHeader names a tenant. It decides where samples go and is no secret; any other header may be one.
@@ -98,10 +116,18 @@ func maskAfterColon(key string) string {
 }
 
 // URLMask stands for a secret in a URL.
-const URLMask = "xxxxx"
+const URLMask = urlkey.Mask
 
-// RedactURL returns a URL that can be shown, logged and committed. It hides the password, and the values of parameters whose names suggest
-// a secret. A text that is no URL is masked completely.
+// ShowURL returns a URL for a message: RedactURL's result, with generated keys masked too.
+func ShowURL(raw string) string { return urlkey.Hide(RedactURL(raw)) }
+
+var urlInText = regexp.MustCompile(`(?i)https?://\S*[^\s'",\]]`)
+
+// HideKeys masks the generated keys in all URLs of a text.
+func HideKeys(text string) string { return urlInText.ReplaceAllStringFunc(text, urlkey.Hide) }
+
+// RedactURL returns a URL that can be committed and hashed. It hides the password, and the values of parameters whose names suggest
+// a secret. A text that is no URL is masked completely. Releases compare the result, so it must not change; see ShowURL.
 func RedactURL(raw string) string {
 	u, err := url.Parse(raw)
 	if err != nil || u.Host == "" && strings.Contains(raw, "@") {

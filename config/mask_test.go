@@ -104,3 +104,24 @@ func TestRedactURLMasksSecrets(t *testing.T) {
 		}
 	}
 }
+
+func TestShownConfigurationHasNoKeyAndNoProxyUser(t *testing.T) {
+	const key = "9f86d081884c7d659a2feaa0c55ad015"
+	c := mustParse(t, strings.ReplaceAll(`
+remote_write:
+  - name: a
+    url: http://lts/KEY/write
+    proxy_url: http://SECRET@proxy:3128
+    oauth2: {client_id: i, client_secret: s, token_url: 'http://t/?code=KEY', proxy_url: 'http://SECRET:@proxy:3128'}
+verify: {prometheus: ['http://a/KEY', 'http://b/KEY'], query_url: 'http://lts/KEY'}
+`, "KEY", key))
+	out := string(expect.Value(c.Marshal()))
+	expect.Equal(t, "keys that doctor and verify can read", strings.Count(out, key), 5)
+	shown := config.HideKeys(out)
+	if strings.Contains(shown, key) || strings.Contains(shown, "SECRET") {
+		t.Errorf("a secret is shown:\n%s", shown)
+	}
+	expect.Equal(t, "the URL", mustParse(t, shown).RemoteWrite[0].URL, config.ShowURL(c.RemoteWrite[0].URL))
+	expect.Equal(t, "the proxy's user in the configuration", c.RemoteWrite[0].HTTP.ProxyURL.User.Username(), "SECRET")
+	expect.Equal(t, "the URL that is committed and hashed", config.RedactURL(c.RemoteWrite[0].URL), c.RemoteWrite[0].URL)
+}

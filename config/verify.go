@@ -34,7 +34,7 @@ func validateVerify(c *checker) {
 	for i, address := range v.Prometheus {
 		c.validateShownURL("verify.prometheus", address, "http://a:9090", "verify.prometheus_http_config")
 		if slices.Contains(v.Prometheus[:i], address) {
-			c.fail("verify.prometheus", "expected each server once, got %q twice", RedactURL(address))
+			c.fail("verify.prometheus", "expected each server once, got %q twice", ShowURL(address))
 		}
 	}
 	c.validateStorageVerify("verify.", v.storage())
@@ -76,9 +76,9 @@ func (c *checker) validateShownURL(key, raw, example, fileKey string) {
 	u, err := url.Parse(raw)
 	switch {
 	case err != nil, u.Host == "", u.Scheme != "http" && u.Scheme != "https":
-		c.fail(key, "expected a URL such as %s, got %q", example, RedactURL(raw))
+		c.fail(key, "expected a URL such as %s, got %q", example, ShowURL(raw))
 	case RedactURL(raw) != u.String():
-		c.fail(key, "expected a URL without credentials, got %q; put them in the file that %s names", RedactURL(raw), fileKey)
+		c.fail(key, "expected a URL without credentials, got %q; put them in the file that %s names", ShowURL(raw), fileKey)
 	}
 }
 
