@@ -87,6 +87,7 @@ func showConfig(c *invocation) error {
 	if err := c.nodeClient().get("/v1/config", &inForce); err != nil {
 		return err
 	}
+	inForce.YAML = config.HideKeys(inForce.YAML)
 	doc, err := c.readStatus()
 	if err != nil {
 		return err

@@ -74,6 +74,7 @@ func TestRedirectGivesNoCredentialsToAnotherHost(t *testing.T) {
 func TestRedirectsThatLeadNowhereAreExplained(t *testing.T) {
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		targets := map[string]string{"/loop": "/loop", "/plain": "http://" + r.Host + "/", "/private": "/login"}
+		targets["/keyed"] = "/9f86d081884c7d659a2feaa0c55ad015"
 		if target, ok := targets[r.URL.Path]; ok {
 			http.Redirect(w, r, target, http.StatusTemporaryRedirect)
 			return
@@ -85,6 +86,7 @@ func TestRedirectsThatLeadNowhereAreExplained(t *testing.T) {
 	options := config.HTTPClientConfig{FollowRedirects: true, TLSConfig: config.TLSConfig{InsecureSkipVerify: true}}
 	for path, want := range map[string]string{
 		"/loop":    "the limit of 5 redirects is reached",
+		"/keyed":   "after a redirect to " + server.URL + "/xxxxx",
 		"/plain":   "it changes the scheme from https",
 		"/private": "after a redirect to " + server.URL + "/login",
 	} {

@@ -197,7 +197,7 @@ func (l *Observation) describeLargeLoss(destination string, loss egress.GroupLos
 	return api.Problem{
 		Subject: destination,
 		Text: fmt.Sprintf("%s has refused %d of %d samples of group %s as out of order within a minute",
-			destination, loss.Lost, loss.Samples, path.Join(loss.Group.Tenant, loss.Group.Name)),
+			destination, loss.Lost, loss.Samples, text.Name(path.Join(loss.Group.Tenant, loss.Group.Name))),
 		Detail: fmt.Sprintf("That was %s ago.", text.Duration(age)) + l.quoteStorage(destination, egress.DroppedOutOfOrder),
 		Action: outOfOrderAdvice,
 	}

@@ -31,7 +31,7 @@ func (d *doctor) checkDestinations(tenant string) {
 			var date time.Time
 			date, isHighlander = d.askHealth(u.Scheme + "://" + u.Host)
 			if isHighlander && d.isOwnCluster(u.Scheme+"://"+u.Host) {
-				d.addFinding(api.Critical, r.Name+" is highlander itself: "+config.RedactURL(r.URL), "Give it the URL of the storage.")
+				d.addFinding(api.Critical, r.Name+" is highlander itself: "+config.ShowURL(r.URL), "Give it the URL of the storage.")
 				continue
 			}
 			d.checkClock(r.Name, date)
@@ -149,7 +149,7 @@ func (d *doctor) send(r *config.RemoteWrite, tenant string, at time.Time) (tooOl
 
 func (d *doctor) reportFailedProbe(r *config.RemoteWrite, err error) {
 	if errors.Is(err, errNoAnswer) {
-		d.addFinding(api.Critical, r.Name+" is not responding", "Check that it is running, and that this machine can reach "+config.RedactURL(r.URL)+".")
+		d.addFinding(api.Critical, r.Name+" is not responding", "Check that it is running, and that this machine can reach "+config.ShowURL(r.URL)+".")
 		return
 	}
 	d.addFinding(api.Critical, r.Name+" is unreachable or refuses writes: "+err.Error(),

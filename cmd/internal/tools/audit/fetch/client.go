@@ -67,7 +67,7 @@ func (e Endpoint) Parse() (*url.URL, error) {
 	}
 	base, err := url.Parse(address)
 	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" {
-		return nil, fmt.Errorf("%s: expected a URL such as http://host:9090, got %q", e.URLFlag, config.RedactURL(e.URL))
+		return nil, fmt.Errorf("%s: expected a URL such as http://host:9090, got %q", e.URLFlag, config.ShowURL(e.URL))
 	}
 	base.Path = strings.TrimSuffix(strings.TrimRight(base.Path, "/"), "/api/v1/query")
 	return base, nil
@@ -79,7 +79,7 @@ func newClient(ctx context.Context, e Endpoint) (*client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &client{Endpoint: e, base: base, name: config.RedactURL(base.String()), ownHeaders: map[string]bool{}}
+	c := &client{Endpoint: e, base: base, name: config.ShowURL(base.String()), ownHeaders: map[string]bool{}}
 	if err := c.configure(ctx); err != nil {
 		return nil, c.failAs("had an unusable HTTP configuration", fmt.Errorf("%s %s: %w", e.ConfigFlag, e.ConfigFile, err))
 	}

@@ -48,7 +48,7 @@ func chooseEntry(s *fetch.Server, o *Options) (*fetch.RemoteWrite, error) {
 	}
 	var list strings.Builder
 	for i, entry := range entries {
-		fmt.Fprintf(&list, "\n  %d  %s", i+1, strings.TrimSpace(text.Name(entry.Name)+" "+text.Name(config.RedactURL(entry.URL))))
+		fmt.Fprintf(&list, "\n  %d  %s", i+1, strings.TrimSpace(text.Name(entry.Name)+" "+text.Name(config.ShowURL(entry.URL))))
 	}
 	return nil, fmt.Errorf("which remote_write of %s leads to the storage? Set --remote-write to its name, its number or a "+
 		"part of its URL:%s", s.Name(), list.String())
