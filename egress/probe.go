@@ -3,6 +3,8 @@ package egress
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/prometheus/prometheus/prompb"
@@ -13,8 +15,12 @@ import (
 	"github.com/highlander-io/highlander/internal/sitelink"
 )
 
+// ErrUnsupportedProtocol is wrapped by the error of a Probe whose protocol the destination refuses.
+var ErrUnsupportedProtocol = errors.New("it does not accept the protocol")
+
 // Probe sends one sample to a destination at once, not through the log. If the destination refuses it, the error has the answer. tooOld
 // says whether the sample was refused only for its time. With the zero time, the request has no series.
+// A destination that is set to remote write 2.0 also gets the 1.0 batches of sources and refills, so Probe tests both.
 func Probe(ctx context.Context, d Destination, tenant string, at time.Time) (tooOld bool, err error) {
 	c, err := d.newClient("highlander-doctor", nil, nil, nil)
 	if err != nil {
@@ -22,8 +28,15 @@ func Probe(ctx context.Context, d Destination, tenant string, at time.Time) (too
 	}
 	defer c.Close()
 	answer, err := sendProbe(ctx, c, d.Protocol, tenant, at)
+	if err == nil && answer.Outcome == client.Delivered && d.Protocol == wire.V2 && !c.RefusesV2() && !at.IsZero() {
+		answer, err = sendProbe(ctx, c, wire.V1, tenant, at.Add(time.Millisecond))
+		answer.Text += " (for a sample that came by remote write 1.0)"
+	}
 	if err != nil || answer.Outcome == client.Delivered {
 		return false, err
+	}
+	if answer.Status == http.StatusUnsupportedMediaType {
+		return false, fmt.Errorf("%w: %s", ErrUnsupportedProtocol, answer)
 	}
 	return answer.Outcome == client.Refused && answer.Reason.AboutTime(), errors.New(answer.String())
 }
@@ -32,7 +45,7 @@ func sendProbe(
 	ctx context.Context, c *client.Client, newest wire.Protocol, tenant string, at time.Time,
 ) (client.Answer, error) {
 	if at.IsZero() {
-		return sendEmptyWrite(ctx, c, newest, tenant), nil
+		return c.Send(ctx, emptyRequest(tenant)), nil
 	}
 	answer := client.Answer{Outcome: client.WrongProtocol}
 	for protocol := newest; answer.Outcome == client.WrongProtocol && protocol >= wire.V1; protocol-- { // a delivery also changes to 1.0

@@ -152,6 +152,11 @@ func (d *doctor) reportFailedProbe(r *config.RemoteWrite, err error) {
 		d.addFinding(api.Critical, r.Name+" is not responding", "Check that it is running, and that this machine can reach "+config.ShowURL(r.URL)+".")
 		return
 	}
+	if errors.Is(err, egress.ErrUnsupportedProtocol) && r.ProtobufMessage != config.MessageV2 {
+		d.addFinding(api.Critical, r.Name+" refuses writes: "+err.Error(),
+			"If the storage accepts only remote write 2.0, set protobuf_message: "+config.MessageV2+".")
+		return
+	}
 	d.addFinding(api.Critical, r.Name+" is unreachable or refuses writes: "+err.Error(),
 		"Check that it is running, and that its url and credentials are correct. If it requires a tenant, name one: --tenant NAME")
 }
