@@ -193,8 +193,8 @@ groups:
             storage refused more samples than fit into the dead letters, or did not say which ones. dead_letters_full: the dead
             letters reached storage.dead_letter_max_bytes. invalid: write_relabel_configs produced invalid labels. unsendable: a
             batch in the log cannot be read; the leader's log output says why. unconfirmed: the storage refused part of a request
-            without saying how much; most of the samples may be stored. custom_buckets: histograms with custom buckets need remote
-            write 2.0. replay_no_room: a slow replay was aborted before it could fill the log.
+            without saying how much; most of the samples may be stored. replay_no_room: a slow replay was aborted before it could
+            fill the log.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#samples-dropped
       - alert: HighlanderNodeBehind
         expr: |

@@ -25,9 +25,6 @@ const (
 	DroppedUnconfirmed = payload.DroppedUnconfirmed
 	// DroppedDisabled: native histograms for a destination with `send_native_histograms: false`.
 	DroppedDisabled = payload.DroppedDisabled
-	// DroppedCustomBuckets: native histograms with custom buckets that came by remote write 2.0, for a destination that
-	// gets 1.0.
-	DroppedCustomBuckets = payload.DroppedCustomBuckets
 	// DroppedInvalid: samples that became invalid by relabelling, and cannot be sent.
 	DroppedInvalid = payload.DroppedInvalid
 	// DroppedUnsendable: samples of a batch whose body cannot be read, or not be written in the destination's protocol.

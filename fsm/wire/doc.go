@@ -6,7 +6,7 @@
 //	body ─▶ Decompress ─▶ Request.Scan ─▶ counts, times, identities, and why a series is rejected
 //	                          ├─▶ Request.SeriesHash, Times and DropUpTo: the cutoffs of a switchover
 //	                          └─▶ the body as it came, or Request.Parts where it must be written anew
-//	stored bodies ─▶ MergeV1, MergeV2, Index, WrittenHash, Relabel, JoinExemplars, ToV1 ─▶ request to a destination
+//	stored bodies ─▶ MergeV1, MergeV2, Index, WrittenHash, Relabel, JoinExemplars, ToV1, ToV2 ─▶ request to a destination
 //
 // Most bodies are stored as they came. Parts rewrites a body if a replica label must be removed, labels are out of order or empty, or
 // something of it is rejected or dropped. It also cuts bodies that mix sources or exceed an entry. It copies unchanged parts of the old
@@ -21,13 +21,15 @@
 //	parts.go, writer.go     cutter and writer: write new bodies from scanned ones
 //	hash.go, drop_up_to.go  which series are the same, and which samples were delivered before
 //	sample_kind.go          stale markers, `up` = 0, and the choice of single samples for fills
+//	custom_buckets.go       the bounds of native histograms with custom buckets
 //
 // # Invariants
 //
 //   - WIRE-1: a body is accepted exactly if the generated decoder of its protocol accepts it. DECISIONS.md lists the exceptions.
 //     Counts, labels, times and samples are what that decoder finds.
 //   - WIRE-2: each sample, histogram, exemplar and metadata entry of a good series is written bit for bit, NaN payloads and unknown
-//     fields included. ToV1 leaves out the fields that 1.0 does not have. Exemplars and references of metadata that Scan rejected are left out.
+//     fields included. ToV1 and ToV2 leave out what the other protocol does not have.
+//     Exemplars and references of metadata that Scan rejected are left out.
 //   - WIRE-3: no series that Scan rejected is ever written. Every other series is, unless only rejected exemplars were left of it.
 //   - WIRE-4: a part is never longer than asked for. Scan rejects what cannot be cut to that size, so Parts cannot fail afterwards.
 //   - WIRE-5: Parts writes the labels of each series in order, and none without a value: some storages refuse a series otherwise. In

@@ -145,7 +145,8 @@ func TestSelectionsOfAdjoiningTimesHaveEachItemOnce(t *testing.T) {
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: the two selections differ from the body", p)
 		}
-		plain.WithoutExemplars, plain.WithoutMetadata, plain.WithoutCustomBuckets = true, true, true
+		plain.WithoutExemplars, plain.WithoutMetadata, plain.WithoutHistograms = true, true, true
+		plain.Except = func(_ int, h wire.Layout) bool { return !h.IsCustom }
 		part, _ := body.Select(nil, plain)
 		clear(got)
 		itemsBySeries(t, got, part, p)

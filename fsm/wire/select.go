@@ -18,11 +18,12 @@ type Selection struct {
 	From, To int64   // only samples from this time up to that one, both included
 	Pick     Pick
 
-	WithoutExemplars     bool
-	WithoutMetadata      bool // the metadata of 2.0 series, and all that WithoutOthers leaves out
-	WithoutOthers        bool // the fields besides series: metadata of 1.0, and unknown fields
-	WithoutHistograms    bool
-	WithoutCustomBuckets bool // native histograms with custom buckets
+	WithoutExemplars  bool
+	WithoutMetadata   bool // the metadata of 2.0 series, and all that WithoutOthers leaves out
+	WithoutOthers     bool // the fields besides series: metadata of 1.0, and unknown fields
+	WithoutHistograms bool
+	// Except, if it is set, chooses histograms of series i that are kept in spite of WithoutHistograms.
+	Except func(i int, h Layout) bool
 }
 
 // Everything returns the selection of a whole body.
@@ -72,7 +73,7 @@ func (w *writer) writeSelected(r *Request, i int, sel *Selection, counts *Counts
 	}
 	start := len(w.series)
 	w.writeLabels(r, i)
-	c := w.writeSelectedFields(r, s, sel)
+	c := w.writeSelectedFields(r, i, sel)
 	if c.Samples() == 0 && (s.Counts.Samples() > 0 || c.Exemplars == 0) {
 		w.series = w.series[:start]
 		return
@@ -84,7 +85,8 @@ func (w *writer) writeSelected(r *Request, i int, sel *Selection, counts *Counts
 // writeSelectedFields writes the samples, exemplars and metadata of a series that sel keeps, and returns their counts.
 // Exemplars are omitted if the series' newest sample is after the selected range, so that they are sent with that
 // sample. For a series without samples, the body's newest sample decides.
-func (w *writer) writeSelectedFields(r *Request, s *Series, sel *Selection) Counts {
+func (w *writer) writeSelectedFields(r *Request, i int, sel *Selection) Counts {
+	s := &r.Series[i]
 	from, to, newest := sel.From, sel.To, s.Counts.MaxTime
 	switch sel.Pick {
 	case OldestSample:
@@ -110,7 +112,7 @@ func (w *writer) writeSelectedFields(r *Request, s *Series, sel *Selection) Coun
 			continue
 		case sampleField, histogramField:
 			t := sampleTimeOf(&f, r.Protocol, k)
-			if t < from || t > to || k == histogramField && sel.leavesOutHistogram(&f) {
+			if t < from || t > to || k == histogramField && sel.leavesOutHistogram(r, i, &f) {
 				continue
 			}
 			if c.noteTime(t); k == sampleField {
@@ -135,18 +137,6 @@ func (w *writer) writeSelectedFields(r *Request, s *Series, sel *Selection) Coun
 	return c
 }
 
-// leavesOutHistogram reports whether the selection excludes the native histogram in f: because it excludes all of them,
-// or those with custom buckets, which have the schema -53.
-func (sel *Selection) leavesOutHistogram(f *fields) bool {
-	const fieldSchema, customBuckets = 4, -53
-	if sel.WithoutHistograms || !sel.WithoutCustomBuckets {
-		return sel.WithoutHistograms
-	}
-	schema := int32(0)
-	for in := f.nested(); in.next(); {
-		if in.num == fieldSchema {
-			schema = int32(decodeZigzag(in.value & math.MaxUint32))
-		}
-	}
-	return schema == customBuckets
+func (sel *Selection) leavesOutHistogram(r *Request, i int, f *fields) bool {
+	return sel.WithoutHistograms && (sel.Except == nil || !sel.Except(i, r.layoutOf(f, histogramField)))
 }

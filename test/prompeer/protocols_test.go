@@ -4,13 +4,17 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"strings"
 	"testing"
 	"time"
 
 	remoteapi "github.com/prometheus/client_golang/exp/api/remote"
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
@@ -46,7 +50,7 @@ func waitEqualContent(t *testing.T, entries int, want func() databaseContent, ex
 
 // Samples pass highlander unchanged, in each protocol, and whether the source names itself by URL or labels. The same sender also writes
 // directly to a second receiver, and both receivers must have the same samples. So data that Prometheus itself does not transfer is not
-// expected. Where highlander converts 2.0 to 1.0, the receiver must have what the sender has, but for custom buckets.
+// expected. Where highlander converts 2.0 to 1.0, the receiver must have what the sender has, with custom buckets as classic series.
 func TestReceiverGetsWhatTheSenderHas(t *testing.T) {
 	t.Parallel()
 	both := []remoteapi.WriteMessageType{v1, v2}
@@ -83,11 +87,8 @@ func TestReceiverGetsWhatTheSenderHas(t *testing.T) {
 			var want func() databaseContent
 			if tt.converted {
 				s = newSender(t, tt.in, external, address)
-				want = func() databaseContent {
-					sent := readDatabase(t, s.db)
-					maps.DeleteFunc(sent, func(key, _ string) bool { return strings.Contains(key, `custom`) })
-					return sent
-				}
+				entries += 400 * (len(tsdbutil.GenerateTestCustomBucketsHistogram(0).CustomValues) + 3) // +Inf, sum, count
+				want = func() databaseContent { return withClassicBuckets(t, s) }
 			} else {
 				direct := newReceiver(t, tt.receives...)
 				s = newSender(t, tt.in, external, address, direct.url())
@@ -105,11 +106,42 @@ func TestReceiverGetsWhatTheSenderHas(t *testing.T) {
 				checkMetadataArrived(t, r)
 			}
 			c.WaitDrained("lts")
-			if dropped := c.Destination("lts").Samples.Dropped["custom_buckets"]; tt.converted && dropped != 400 {
-				t.Errorf("%d histograms with custom buckets count as dropped, want 400", dropped)
+			if dropped := c.Destination("lts").Samples.Dropped; tt.converted && len(dropped) > 0 {
+				t.Errorf("samples count as dropped: %v", dropped)
 			}
 		})
 	}
+}
+
+// withClassicBuckets returns the sender's database, with its custom buckets as Prometheus converts them.
+func withClassicBuckets(t *testing.T, s *sender) databaseContent {
+	t.Helper()
+	sent := readDatabase(t, s.db)
+	maps.DeleteFunc(sent, func(key, _ string) bool { return strings.Contains(key, `custom`) })
+	q := expect.Value(s.db.Querier(math.MinInt64, math.MaxInt64))
+	defer q.Close()
+	set := q.Select(t.Context(), true, nil, labels.MustNewMatcher(labels.MatchRegexp, "__name__", "custom.*"))
+	for set.Next() {
+		for it := set.At().Iterator(nil); it.Next() != chunkenc.ValNone; {
+			at, h := it.AtFloatHistogram(nil)
+			add := func(name labels.Labels, v float64) error {
+				sent[entryKey(name.String(), at)] = "float " + formatBits(v)
+				return nil
+			}
+			expect.NoError(t, histogram.ConvertNHCBToClassic(h, set.At().Labels(), labels.NewBuilder(labels.New()), add))
+		}
+	}
+	return sent
+}
+
+func TestSenderOfVersion1ReachesAReceiverOfOnlyVersion2(t *testing.T) {
+	t.Parallel()
+	r, direct := newReceiver(t, v2), newReceiver(t, v1)
+	c := harness.NewCluster(t, 1, r.destination(v2)).Start().WaitReady()
+	address := c.Nodes[0].WriteURL() + "?highlander_group=g&highlander_source=a"
+	s := newSender(t, v1, labels.EmptyLabels(), address, direct.url())
+	s.appendSamples(t, time.Now().Add(time.Second), 0, 200)
+	waitEqualContent(t, 5000, func() databaseContent { return readDatabase(t, direct.db) }, 0, r)
 }
 
 // checkMetadataArrived requires that the type, help and unit of the counters arrived with their series.

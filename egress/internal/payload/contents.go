@@ -170,6 +170,9 @@ func (c *Contents) take(sel wire.Selection) Piece {
 	p := c.Piece
 	raw, counts := c.body.Select(nil, sel)
 	p.Part = wire.Part{Body: slices.Clone(wire.Compress(nil, raw)), Counts: counts}
+	if l := c.classic.layouts; l != nil {
+		p.measureClassic(l)
+	}
 	return p
 }
 
@@ -201,7 +204,8 @@ func (c *Contents) recordAt(s Series, at int64) (record int32) {
 func (c *Contents) Single(s Series, at int64) *Request {
 	sel := withoutExtras()
 	sel.Series, sel.From, sel.To = []int32{c.recordAt(s, at)}, at, at
-	p := Piece{Part: c.take(sel).Part, Account: &Account{Group: c.Account.Group, Index: c.Account.Index}}
+	one := c.take(sel)
+	p := Piece{Part: one.Part, classic: one.classic, Account: &Account{Group: c.Account.Group, Index: c.Account.Index}}
 	return &Request{c.Account.Group.Tenant, c.body.Protocol, []Piece{p}}
 }
 

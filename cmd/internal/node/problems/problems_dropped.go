@@ -10,7 +10,6 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
-	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 )
@@ -101,9 +100,6 @@ const outOfOrderAdvice = "The storage's log names the series. " +
 
 const refusedAdvice = "Fix or drop the refused series: `highlander dead-letter list` shows what the storage says."
 
-const classicAdvice = "Set convert_nhcb_to_classic: true in the remote_write of the sources (Prometheus 3.16 or later), " +
-	"or turn off their convert_classic_histograms_to_nhcb." + queueWarning
-
 // dropProblem describes the problem samples_dropped for a reason.
 type dropProblem struct {
 	reason, effect string
@@ -131,10 +127,6 @@ var dropProblems = []dropProblem{
 	}, {
 		reason: fsm.DroppedReplayNoRoom, text: "A replay to %s was aborted to make room in the log",
 		action: "Increase the storage's throughput, or raise storage.max_bytes. Then replay the samples that are still in the log.",
-	}, {
-		reason: egress.DroppedCustomBuckets,
-		text:   "Histograms with custom buckets for %s were dropped: it uses remote write 1.0, which needs classic histograms",
-		action: "Set protobuf_message: " + config.MessageV2 + " if the storage supports it. If it does not: " + classicAdvice,
 	}, {
 		reason: "duplicate", text: "%s has refused samples as duplicates: it has different values for the same series and timestamps",
 		action: "The storage's log names the series. Usually two groups or two targets send the same labels, or " +
@@ -172,21 +164,10 @@ func (l *Observation) describeWorstDrop(destination string) (api.Problem, bool) 
 	for _, drop := range slices.Concat(dropProblems, l.unexplainedDrops(destination)) {
 		if p, found := l.describeDrops(destination, drop.reason); found && l.Now.Sub(p.Since) >= drop.after {
 			p.Effect, p.Text, p.Action = drop.effect, fmt.Sprintf(drop.text, destination), drop.action
-			if drop.reason == egress.DroppedCustomBuckets && l.isSetToV2(destination) {
-				p.Action = "The destination is set to remote write 2.0. If you have just set that, the drops have stopped. Otherwise the storage " +
-					"accepts only 1.0. " + classicAdvice
-			}
 			return p, true
 		}
 	}
 	return api.Problem{}, false
-}
-
-// isSetToV2 reports whether a destination is configured to send remote write 2.0.
-func (l *Observation) isSetToV2(destination string) bool {
-	return slices.ContainsFunc(l.Config.RemoteWrite, func(r config.RemoteWrite) bool {
-		return r.Name == destination && r.ProtobufMessage == config.MessageV2
-	})
 }
 
 // describeLargeLoss returns the problem for a minute in which the storage refused more than 1% of a group's samples as
