@@ -12,9 +12,12 @@ import (
 // marginReserve is added to an interval for the time that a scrape needs to arrive.
 const marginReserve = time.Minute
 
+// defaultMarginCovers is the longest scrape interval for which the default margin leaves no longer step.
+const defaultMarginCovers = 2 * time.Minute
+
 // checkMargin compares standby.margin with the longest scrape interval that the leader has measured. The margin is how
-// far back a standby's samples are kept for a switchover. If a job is scraped less often than that, a switchover can
-// lose one of its scrapes.
+// far back a standby's samples are kept for a switchover. If a job is scraped much less often than that, a switchover
+// can leave a longer step between two of its scrapes.
 func (d *doctor) checkMargin() {
 	var slowest api.SlowestJob
 	var group string
@@ -28,15 +31,16 @@ func (d *doctor) checkMargin() {
 	if interval == 0 {
 		return
 	}
-	if margin > interval {
-		d.addFinding(Fine, fmt.Sprintf("standby.margin (%s) is above the longest scrape interval (%s)", exactly(margin), exactly(interval)), "")
+	if margin > interval || interval <= defaultMarginCovers && d.config.Standby.Margin >= config.Default().Standby.Margin {
+		d.addFinding(Fine, fmt.Sprintf("standby.margin (%s) is enough for the longest scrape interval (%s)", exactly(margin), exactly(interval)), "")
 		return
 	}
 	limit := time.Duration(config.StandbyMarginMax)
 	action := fmt.Sprintf("Set standby.margin: %s on every node.", exactly(min(interval+marginReserve, limit)))
 	if interval >= limit {
-		action = fmt.Sprintf("standby.margin can be at most %s. Scrape this job more often if that loss matters.", exactly(limit))
+		action = fmt.Sprintf("standby.margin can be at most %s. Scrape this job more often if that matters.", exactly(limit))
 	}
-	d.addFinding(api.Warning, fmt.Sprintf("job %s of group %s is scraped every %s, but standby.margin is %s: a switchover can lose a scrape",
+	d.addFinding(api.Warning, fmt.Sprintf("job %s of group %s is scraped every %s, but standby.margin is %s: "+
+		"a switchover can leave a longer step between two scrapes",
 		text.Name(slowest.Name), text.Name(group), exactly(interval), exactly(margin)), action)
 }

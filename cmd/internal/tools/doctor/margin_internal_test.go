@@ -10,14 +10,15 @@ import (
 
 func TestMarginIsComparedWithTheSlowestJob(t *testing.T) {
 	for seconds, want := range map[float64]Finding{
-		60: {Fine, "standby.margin (1m30s) is above the longest scrape interval (1m)", ""},
+		60:  {Fine, "standby.margin (1m30s) is enough for the longest scrape interval (1m)", ""},
+		120: {Fine, "standby.margin (1m30s) is enough for the longest scrape interval (2m)", ""},
 		300: {
-			api.Warning, "job snmp of group us is scraped every 5m, but standby.margin is 1m30s: a switchover can lose a scrape",
+			api.Warning, "job snmp of group us is scraped every 5m, but standby.margin is 1m30s: a switchover can leave a longer step between two scrapes",
 			"Set standby.margin: 6m on every node.",
 		},
 		3600: {
-			api.Warning, "job snmp of group us is scraped every 1h, but standby.margin is 1m30s: a switchover can lose a scrape",
-			"standby.margin can be at most 15m. Scrape this job more often if that loss matters.",
+			api.Warning, "job snmp of group us is scraped every 1h, but standby.margin is 1m30s: a switchover can leave a longer step between two scrapes",
+			"standby.margin can be at most 15m. Scrape this job more often if that matters.",
 		},
 	} {
 		d := &doctor{config: config.Default(), in: &Input{Status: api.Document{Groups: []api.GroupStatus{
