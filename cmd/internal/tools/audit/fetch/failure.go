@@ -44,6 +44,8 @@ func kindOf(err error) string {
 		return "timed out"
 	case errors.As(err, &failed):
 		return "was unreachable"
+	case errors.Is(err, errTooLarge):
+		return "sent a response that is too large"
 	case errors.Is(err, errNoAPI):
 		return "did not respond like the Prometheus API"
 	}

@@ -18,8 +18,10 @@ import (
 // matrix decodes a query response one series at a time, because it may contain many series that are not wanted.
 type matrix struct {
 	*json.Decoder
+	body  *limitedBody
 	query Query
 	list  []compare.Series
+	size  resultSize
 
 	status, resultType, failure string
 	warnings                    []string
@@ -31,13 +33,16 @@ var errCutOff = errors.New("the response is cut off or damaged")
 // decodeMatrix returns the series in the response to q. A truncated or partial response is an error, because the
 // samples that it lacks would look like holes in the storage.
 func decodeMatrix(body io.Reader, q Query) ([]compare.Series, error) {
-	m := &matrix{Decoder: json.NewDecoder(body), query: q}
+	limited := newLimitedBody(body)
+	m := &matrix{Decoder: json.NewDecoder(limited), body: limited, query: q}
 	err := m.readObject(m.readField)
 	if err == nil && m.More() {
 		// VictoriaMetrics before 1.82 reports a limit in a second object, after an empty success.
 		err = m.readObject(m.readField)
 	}
 	switch {
+	case errors.Is(err, errTooLarge):
+		return nil, err
 	case m.status == "" && len(m.list) == 0 && !errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, errNoAPI
 	case err != nil:
@@ -55,8 +60,7 @@ func decodeMatrix(body io.Reader, q Query) ([]compare.Series, error) {
 	return m.list, nil
 }
 
-// readField decodes the value of the named field of a query response into m, and skips unknown fields. It handles both
-// the top-level fields and those within "data".
+// readField decodes the value of the named field of a query response into m, and skips unknown fields.
 func (m *matrix) readField(name string) error {
 	switch name {
 	case "status":
@@ -68,7 +72,14 @@ func (m *matrix) readField(name string) error {
 	case "isPartial":
 		return m.Decode(&m.isPartial)
 	case "data":
-		return m.readObject(m.readField)
+		return m.readObject(m.readDataField)
+	}
+	return m.readDataField(name)
+}
+
+// readDataField decodes the value of the named field within "data" into m, and skips unknown fields.
+func (m *matrix) readDataField(name string) error {
+	switch name {
 	case "resultType":
 		return m.Decode(&m.resultType)
 	case "result":
@@ -122,6 +133,10 @@ func (m *matrix) readSeries() error {
 	if err := m.Decode(&element); err != nil {
 		return err
 	}
+	m.body.reset()
+	if err := m.size.countSeries(); err != nil {
+		return err
+	}
 	name, isWanted := m.query.Name(labels.FromMap(element.Metric))
 	if !isWanted {
 		return nil
@@ -146,8 +161,12 @@ func (m *matrix) readSeries() error {
 	series := compare.Series{Labels: name, Samples: samples}
 	if m.query.Keep == nil || m.query.Keep(series) {
 		m.list = append(m.list, series)
+		m.size.bytes += bytesOf(m.list[len(m.list)-1:])
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return m.size.check()
 }
 
 // parseValues parses [[1700000000.5,"1"],…], which is already known to be valid JSON, and returns the samples within p

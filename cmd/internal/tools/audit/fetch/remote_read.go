@@ -2,6 +2,7 @@ package fetch
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -97,6 +98,8 @@ func (s *Server) readOnce(ctx context.Context, r Read) ([]compare.Series, error)
 	switch {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
+	case errors.Is(err, errTooLarge):
+		return nil, s.fail(err, s.explain(err))
 	case err != nil && !errors.Is(err, ErrTooMuch):
 		return nil, s.fail(errDamaged,
 			fmt.Errorf("the samples from %s are %w (%w); its log may say why. Try again", s.name, errDamaged, err))
@@ -127,6 +130,7 @@ func (r *Read) decode(stream *bufio.Reader) ([]compare.Series, error) {
 	var (
 		list     []compare.Series
 		weight   int
+		size     resultSize
 		frame    []byte
 		builder  labels.ScratchBuilder
 		last     labels.Labels
@@ -136,6 +140,7 @@ func (r *Read) decode(stream *bufio.Reader) ([]compare.Series, error) {
 	finish := func() {
 		if isWanted && !r.finish(&list[len(list)-1]) {
 			weight -= Weight(list[len(list)-1:])
+			size.bytes -= bytesOf(list[len(list)-1:])
 			list = list[:len(list)-1]
 		}
 	}
@@ -154,11 +159,15 @@ func (r *Read) decode(stream *bufio.Reader) ([]compare.Series, error) {
 		for _, part := range response.ChunkedSeries {
 			if set := part.ToLabels(&builder, nil); !labels.Equal(set, last) {
 				finish()
+				if err := size.countSeries(); err != nil {
+					return nil, err
+				}
 				var series compare.Series
 				last = set
 				if series, isWanted = r.Name(set); isWanted {
 					list = append(list, series)
 					weight += SeriesWeight
+					size.bytes += bytesOf(list[len(list)-1:])
 				}
 			}
 			if !isWanted {
@@ -166,7 +175,7 @@ func (r *Read) decode(stream *bufio.Reader) ([]compare.Series, error) {
 			}
 			newest := list[len(list)-1:]
 			weight -= Weight(newest)
-			if err := chunks.add(r, &newest[0], part.Chunks); err != nil {
+			if err := chunks.add(r, newest, part.Chunks, &size); err != nil {
 				return nil, err
 			}
 			if weight += Weight(newest); r.WeightMax > 0 && weight > r.WeightMax {
@@ -207,8 +216,10 @@ func (r *Read) finish(s *compare.Series) bool {
 // chunkReader reuses its iterator from one chunk to the next.
 type chunkReader struct{ iterator chunkenc.Iterator }
 
-// add decodes chunks, and appends their samples within the read's period to series.
-func (c *chunkReader) add(r *Read, series *compare.Series, encoded []prompb.Chunk) error {
+// add decodes chunks, and appends their samples within the read's period to the only series in newest. It adds
+// their memory to size.
+func (c *chunkReader) add(r *Read, newest []compare.Series, encoded []prompb.Chunk, size *resultSize) error {
+	series := &newest[0]
 	chunks := make([]chunkenc.Chunk, len(encoded))
 	count := 0
 	for i, e := range encoded {
@@ -221,7 +232,8 @@ func (c *chunkReader) add(r *Read, series *compare.Series, encoded []prompb.Chun
 		}
 		count += chunks[i].NumSamples()
 	}
-	series.Samples = slices.Grow(series.Samples, count)
+	others := size.bytes - bytesOf(newest)
+	series.Samples = slices.Grow(series.Samples, min(count, math.MaxUint16)) // the count is only a claim so far
 	for _, chunk := range chunks {
 		c.iterator = chunk.Iterator(c.iterator)
 		for kind := c.iterator.Next(); kind != chunkenc.ValNone; kind = c.iterator.Next() {
@@ -233,7 +245,8 @@ func (c *chunkReader) add(r *Read, series *compare.Series, encoded []prompb.Chun
 				addSample(series, compare.Sample{T: t, V: v})
 			}
 		}
-		if err := c.iterator.Err(); err != nil {
+		size.bytes = others + bytesOf(newest)
+		if err := cmp.Or(c.iterator.Err(), size.check()); err != nil {
 			return err
 		}
 	}

@@ -174,7 +174,11 @@ func getData[T any](ctx context.Context, c *client, path string, query url.Value
 		return body.Data, err
 	}
 	defer response.Body.Close()
-	if err := json.NewDecoder(response.Body).Decode(&body); err != nil || body.Status != "success" {
+	err = json.NewDecoder(newLimitedBody(response.Body)).Decode(&body)
+	if errors.Is(err, errTooLarge) {
+		return body.Data, err
+	}
+	if err != nil || body.Status != "success" {
 		return body.Data, errNoAPI
 	}
 	// A server with remote_read warns that it cannot get label values from the remote endpoint. Its local values are
