@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,6 +22,7 @@ var kindTexts = map[compare.Kind]string{
 	compare.FalseReset: "false reset",
 	compare.Skipped:    "skipped",
 	compare.Pushed:     "pushed to a standby",
+	compare.Merged:     "merged",
 
 	compare.MissingUnderOtherLabels: "missing, old labels",
 
@@ -262,10 +264,25 @@ func (r *comparison) printAdvice(report *verify.Report, refill string) {
 		r.say("A standby has samples that come from neither a target nor a rule, so an application probably pushes them. Let it " +
 			"push to every server. To send them, run refill --rules-unchanged, unless they come from a rule that has been removed.")
 	}
+	for _, g := range report.Groups {
+		r.explainMerged(g)
+	}
 	if refill != "" {
 		r.say("The storage is not complete. To send what is missing, run this on a node:")
 		fmt.Fprintf(r.out, "    %s\n", refill)
 	}
+}
+
+// explainMerged prints the cause of a group's merged series and the remedy, if it has any.
+func (r *comparison) explainMerged(g *verify.GroupReport) {
+	i := slices.IndexFunc(g.Findings, func(f verify.Finding) bool { return f.Kind == compare.Merged })
+	if i < 0 {
+		return
+	}
+	r.say("Some series of one server differ only in the replica label %s, such as %s. Removing that label merges them, "+
+		"so samples are lost, and refill does not send these series. Rename the label with metric_relabel_configs in the "+
+		"scrape job, or use a replica label that no target has, such as __replica__.",
+		text.Names(g.MergingLabels), g.Findings[i].Example)
 }
 
 // describeCoverage returns a sentence that says which series a "complete" result covers.

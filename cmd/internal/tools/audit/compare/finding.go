@@ -21,6 +21,8 @@ const (
 	Skipped Kind = "skipped"
 	// Pushed marks samples that an application pushed to a standby, but not to the current server.
 	Pushed Kind = "pushed_to_standby"
+	// Merged marks series of one server that differ only in a replica label, and so are stored as one series.
+	Merged Kind = "merged"
 )
 
 // The kinds that are not faults.
@@ -41,7 +43,7 @@ const (
 )
 
 // Faults lists the kinds that are faults.
-var Faults = []Kind{Missing, Waiting, Absent, MissingUnderOtherLabels, Twice, FalseReset, Skipped, Pushed}
+var Faults = []Kind{Missing, Waiting, Absent, MissingUnderOtherLabels, Twice, FalseReset, Skipped, Pushed, Merged}
 
 // IsFault reports whether a storage with such a finding is incomplete or wrong.
 func (k Kind) IsFault() bool { return slices.Contains(Faults, k) }

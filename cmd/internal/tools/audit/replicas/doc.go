@@ -11,6 +11,7 @@
 //	sites.go   sites that only look like replicas
 //	present.go when the servers have last scraped
 //	delay.go   metrics whose timestamps are older than their scrapes
+//	merged.go  series of one server that differ only in a replica label
 //	read.go    reads of the servers and of the storage
 //	split.go   native histograms that a storage keeps as several series
 //	converted.go  native histograms that a server sends as classic ones

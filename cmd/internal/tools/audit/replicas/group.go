@@ -40,6 +40,10 @@ type Group struct {
 	// MeasureDelays sets these.
 	delays map[compare.JobMetric]compare.Delay
 	Delay  int64 // the longest one
+
+	// FindMerged adds to these.
+	merged        map[uint64]bool // by the hash of Series.Sent
+	mergingLabels map[string]bool
 }
 
 // Locate finds out how the group appears in the storage, and must be called before any read. It returns the group, or

@@ -29,8 +29,17 @@ type Server struct {
 
 // SeriesOf computes the labels of a series on its way to the storage. It applies the server's rules, removes the
 // replica label, and applies the destination's rules. read must already include the external labels. The result has no
-// samples, and its Labels are empty if a rule drops the series or Options.Ignored selects it.
+// samples, and its Labels are empty if a rule drops the series, Options.Ignored selects it, or FindMerged has found it.
 func (s *Server) SeriesOf(read labels.Labels) compare.Series {
+	series := s.applyRules(read)
+	if len(s.group.merged) > 0 && s.group.merged[series.Sent.Hash()] {
+		series.Labels = labels.EmptyLabels()
+	}
+	return series
+}
+
+// applyRules is SeriesOf without regard to merged series.
+func (s *Server) applyRules(read labels.Labels) compare.Series {
 	b := labels.NewBuilder(read)
 	for name, value := range s.Config.Global.ExternalLabels {
 		if b.Get(name) == value {

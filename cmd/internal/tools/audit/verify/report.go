@@ -49,6 +49,8 @@ type GroupReport struct {
 	ReadingServers []string `json:"reading_servers,omitempty"`
 	// ConvertedHistograms are not checked, because a server sends them with convert_nhcb_to_classic.
 	ConvertedHistograms []string `json:"converted_histograms,omitempty"`
+	// MergingLabels are the replica labels that cause the findings of the kind Merged.
+	MergingLabels []string `json:"merging_labels,omitempty"`
 
 	missing []compare.Period
 	seen    proof.Group
@@ -130,7 +132,9 @@ func ResultOf(kind compare.Kind) string {
 // keepsGapOpen reports whether a finding of this kind keeps a gap open. These are the kinds for which samples that may
 // belong in the storage are not there.
 func keepsGapOpen(kind compare.Kind) bool {
-	return slices.Contains([]compare.Kind{compare.Missing, compare.Waiting, compare.Absent, compare.MissingUnderOtherLabels}, kind)
+	return slices.Contains([]compare.Kind{
+		compare.Missing, compare.Waiting, compare.Absent, compare.MissingUnderOtherLabels, compare.Merged,
+	}, kind)
 }
 
 // untilScraped extends a period of missing timestamps by their delay, to the time at which they were scraped. Gaps are

@@ -215,6 +215,7 @@ func (t *tally) report(scope Scope, storedInstead string) *GroupReport {
 		Tenant: g.Tenant, Name: g.Name, Checked: t.checked, Findings: []Finding{}, Differences: []Finding{},
 		AddedLabels: g.AddedLabels(), DifferingLabels: g.Differing, ConvertedHistograms: g.ConvertedHistograms(),
 		MissingEstimate: t.estimateMissing(), StoredInstead: storedInstead, seen: t.seen(scope),
+		MergingLabels: g.MergingLabels(),
 	}
 	r.Checked.Targets, r.Checked.Instances = len(t.targets), len(t.instances)
 	if t.scraped.To > 0 {

@@ -44,6 +44,9 @@ func (c *Checker) verify(ctx context.Context, scope Scope, selectors [][]*labels
 	for _, g := range c.groups {
 		reading := c.newWalk(g, scope, len(selectors) == 0)
 		t := newTally(g, reading, len(selectors) == 0 || len(c.options.Selectors) == 0)
+		if err := g.FindMerged(ctx, scope.Period, t.addFindings); err != nil {
+			return nil, err
+		}
 		err := reading.Windows(ctx, scope.Period, func(w *walk.Window) error {
 			defer meter.finish(w.Period)
 			t.recordServers(w)
@@ -89,6 +92,8 @@ func DescribeFailure(step string, err error) string {
 // sample as missing.
 func (c *Checker) explainEmpty(g *replicas.Group, t *tally) error {
 	switch {
+	case t.checked.UpSamples+t.checked.OtherSamples == 0 && len(t.periods[compare.Merged]) > 0:
+		return nil
 	case t.checked.UpSamples+t.checked.OtherSamples == 0 && len(c.options.Selectors) > 0:
 		return fmt.Errorf("%w: in this period, no series that %s sends matches --match", errNothing, g.Servers[0].Name())
 	case t.checked.UpSamples+t.checked.OtherSamples == 0:
