@@ -28,7 +28,8 @@ func TestSeriesThatTheReplicaLabelMergesAreAFinding(t *testing.T) {
 			w.addTarget("db", "db:9187", w.whole, constant("lag", "replica", "1"), constant(other...))
 		})
 		for _, w.options.SliceWeight = range []int{0, 400} { // every series is checked, or one of each metric
-			report := w.refill().Before
+			scope := verify.Scope{Period: w.period, SentTo: func(_, _ string) int64 { return w.period.To }}
+			report := expect.Value(expect.Value(verify.Open(t.Context(), w.options)).Verify(t.Context(), scope))
 			expect.Equal(t, name+": the result", report.Result, verify.Findings)
 			g := report.Groups[0]
 			expect.Equal(t, "the findings", fmt.Sprint(len(g.Findings), g.Findings[0].Kind, g.MergingLabels), "1merged[replica]")

@@ -77,6 +77,8 @@ func (t *tally) seen(scope Scope) proof.Group {
 				seen.Waiting = append(seen.Waiting, fsm.Period(p.Period))
 			case kind == compare.Skipped:
 				seen.Skipped = append(seen.Skipped, fsm.Period(p.Period))
+			case kind == compare.Merged: // no later sample can change that
+				seen.Findings = append(seen.Findings, fsm.Period(p.Period))
 			case kind.IsFault(), kind == compare.Unrelated:
 				seen.Findings = append(seen.Findings, sent...)
 				seen.Unsent = append(seen.Unsent, unsent...)
