@@ -102,7 +102,10 @@ func (s *search) queryEarlier(ctx context.Context, v *compare.View, c change, p 
 		key := series.Labels.Hash()
 		if absences[key] == nil {
 			absences[key] = &compare.Absence{Series: &series, Period: p, Stored: storedToday[key]}
-			wanted = append(wanted, compare.Series{Own: series.Own, Labels: c.earlierLabels(&series), Histograms: series.Histograms})
+			wanted = append(wanted, compare.Series{
+				Own: series.Own, Labels: c.earlierLabels(&series),
+				Histograms: series.Histograms, HasCustomBuckets: series.HasCustomBuckets,
+			})
 		}
 		absences[key].Versions = append(absences[key].Versions, &series)
 	}

@@ -31,6 +31,8 @@ type Series struct {
 	// Histograms holds the encoded prompb.Histogram of each native histogram sample, by time. It is nil
 	// for a series of floats.
 	Histograms map[int64][]byte
+	// HasCustomBuckets is set if some of those have custom buckets. A node may deliver them as classic histograms.
+	HasCustomBuckets bool
 	// MayBePushed is set if the server accepts pushed samples, and has no rule that records this metric.
 	MayBePushed bool
 	Delay       Delay

@@ -34,7 +34,7 @@ type Read struct {
 	Name func(labels.Labels) (compare.Series, bool)
 	// Keep is called for each series after it is read, and returns false to omit it from the result. It may be nil.
 	Keep func(compare.Series) bool
-	// Histograms includes native histograms in the result. CustomBuckets also includes those with custom buckets.
+	// Histograms includes exponential native histograms in the result, and CustomBuckets those with custom buckets.
 	Histograms, CustomBuckets bool
 	// OnCustomBuckets is called with the series of each sample that is skipped because it has custom
 	// buckets. It may be nil.
@@ -263,10 +263,9 @@ func addSample(series *compare.Series, s compare.Sample) {
 }
 
 // addHistogram adds the native histogram at the iterator to series: its count as the sample to compare, and its
-// encoding for a refill. It skips all histograms unless r.Histograms is set. Without r.CustomBuckets, the server sends
-// those with custom buckets as classic histograms, so it skips these too, and passes their series to r.OnCustomBuckets.
+// encoding for a refill. It skips the types that r does not include.
 func (c *chunkReader) addHistogram(r *Read, series *compare.Series, kind chunkenc.ValueType) error {
-	if !r.Histograms && r.CustomBuckets || !r.Period.Has(c.iterator.AtT()) {
+	if !r.Histograms && !r.CustomBuckets && r.OnCustomBuckets == nil || !r.Period.Has(c.iterator.AtT()) {
 		return nil
 	}
 	var h prompb.Histogram
@@ -275,15 +274,16 @@ func (c *chunkReader) addHistogram(r *Read, series *compare.Series, kind chunken
 	} else {
 		h = prompb.FromFloatHistogram(c.iterator.AtFloatHistogram(nil))
 	}
-	if r.Histograms && value.IsStaleNaN(h.Sum) { // a scrape writes the marker as a float
+	if (r.Histograms || series.HasCustomBuckets) && value.IsStaleNaN(h.Sum) { // a scrape writes the marker as a float
 		addSample(series, compare.Sample{T: h.Timestamp, V: h.Sum})
 		return nil
 	}
-	isConverted := histogram.IsCustomBucketsSchema(h.Schema) && !r.CustomBuckets
+	isCustom := histogram.IsCustomBucketsSchema(h.Schema)
+	isConverted := isCustom && !r.CustomBuckets
 	if isConverted && r.OnCustomBuckets != nil {
 		r.OnCustomBuckets(series)
 	}
-	if isConverted || !r.Histograms {
+	if isConverted || !isCustom && !r.Histograms {
 		return nil
 	}
 	// The reset hint refers to the server's previous sample, but in the storage the previous sample may
@@ -296,6 +296,7 @@ func (c *chunkReader) addHistogram(r *Read, series *compare.Series, kind chunken
 		series.Histograms = map[int64][]byte{}
 	}
 	series.Histograms[h.Timestamp] = encoded
+	series.HasCustomBuckets = series.HasCustomBuckets || isCustom
 	addSample(series, compare.Sample{T: h.Timestamp, V: float64(h.GetCountInt()) + h.GetCountFloat()})
 	return err
 }

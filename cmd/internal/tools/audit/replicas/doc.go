@@ -14,6 +14,7 @@
 //	merged.go  series of one server that differ only in a replica label
 //	read.go    reads of the servers and of the storage
 //	split.go   native histograms that a storage keeps as several series
+//	classic.go native histograms that a node delivers as classic ones
 //	converted.go  native histograms that a server sends as classic ones
 //
 // # Terms

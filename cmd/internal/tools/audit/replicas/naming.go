@@ -118,7 +118,7 @@ func (s *Server) groupName(of *sources) string {
 
 // NewRead returns a read of the series that match, and that no rule drops. The matchers may name external labels. The
 // server's database does not have those labels, so such matchers are applied to the response. Native histograms are
-// read only if both the server and the destination send them.
+// read only if both the server and the destination send them, or the node delivers them as classic ones.
 func (s *Server) NewRead(p compare.Period, matchers ...*labels.Matcher) fetch.Read {
 	isExternal := func(m *labels.Matcher) bool {
 		_, found := s.Config.Global.ExternalLabels[m.Name]
@@ -130,9 +130,14 @@ func (s *Server) NewRead(p compare.Period, matchers ...*labels.Matcher) fetch.Re
 	if fetch.Matches(labels.EmptyLabels(), own) {
 		own = append(own, fetch.HasName)
 	}
+	becomesClassic := s.entry.ProtobufMessage == config.MessageV2 && s.destination.ProtobufMessage != config.MessageV2
+	var onConverted func(*compare.Series)
+	if s.entry.ConvertNHCBToClassic {
+		onConverted = s.converted.add
+	}
 	return fetch.Read{
-		Period: p, Matchers: own, Histograms: isSent && isDelivered, CustomBuckets: !s.entry.ConvertNHCBToClassic,
-		OnCustomBuckets: s.converted.add,
+		Period: p, Matchers: own, Histograms: isSent && isDelivered, OnCustomBuckets: onConverted,
+		CustomBuckets: !s.entry.ConvertNHCBToClassic && (isSent && isDelivered || becomesClassic),
 		Name: func(read labels.Labels) (compare.Series, bool) {
 			for _, m := range matchers {
 				if isExternal(m) && !m.Matches(read.Get(m.Name)) {

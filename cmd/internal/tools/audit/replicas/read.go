@@ -35,7 +35,7 @@ func (g *Group) ReadSparse(ctx context.Context, list []compare.Series, p compare
 }
 
 // QueryStored returns the stored samples of the series in list. The labels named in unknown may have any value. A
-// native histogram is also found if the storage has split it into several series.
+// native histogram is also found if a node or the storage has split it into several series.
 func (g *Group) QueryStored(ctx context.Context, q fetch.Query, list []compare.Series, unknown ...string) ([]compare.Series, error) {
 	parts := [][]compare.Series{list}
 	if q.IsNarrow {
@@ -58,7 +58,11 @@ func (g *Group) QueryStored(ctx context.Context, q fetch.Query, list []compare.S
 		if err != nil {
 			return nil, err
 		}
-		all = append(append(all, stored...), split...)
+		classic, err := g.queryCounts(ctx, q, withCustomBuckets(part))
+		if err != nil {
+			return nil, err
+		}
+		all = append(append(all, joinForms(stored, classic)...), split...)
 	}
 	return all, nil
 }

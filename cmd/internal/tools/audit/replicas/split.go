@@ -15,12 +15,13 @@ import (
 // NAME_bucket.
 const rangeLabel = "vmrange"
 
-// missingHistograms returns the label sets of the native histograms in a list of which no sample is stored. The storage
-// may have split them into several series under other names.
+// missingHistograms returns the label sets of the exponential histograms in a list of which no sample is stored. The
+// storage may have split them into several series under other names.
 func missingHistograms(list, stored []compare.Series) (missing []labels.Labels) {
 	samples := compare.ByLabels(stored)
 	for i := range list {
-		if set := list[i].Labels; list[i].Histograms != nil && samples[set.Hash()] == nil {
+		isExponential := list[i].Histograms != nil && !list[i].HasCustomBuckets
+		if set := list[i].Labels; isExponential && samples[set.Hash()] == nil {
 			missing = append(missing, set)
 		}
 	}
@@ -31,14 +32,7 @@ func missingHistograms(list, stored []compare.Series) (missing []labels.Labels) 
 // samples. A classic histogram of the same name also has a _count series, so a count above 0 is accepted only if a
 // bucket with a vmrange label exists at that time.
 func (g *Group) querySplit(ctx context.Context, q fetch.Query, histograms []labels.Labels) ([]compare.Series, error) {
-	ofCount, counts := renamed(histograms, "_count")
-	split, err := g.Storage.Query(ctx, fetch.Query{
-		Form: q.Form, Period: q.Period, IsNarrow: q.IsNarrow, Series: counts,
-		Name: func(set labels.Labels) (labels.Labels, bool) {
-			histogram, isWanted := ofCount[g.nameOfStored(set).Hash()]
-			return histogram, isWanted
-		},
-	})
+	split, err := g.queryCounts(ctx, q, histograms)
 	if err != nil {
 		return nil, err
 	}
@@ -55,6 +49,18 @@ func (g *Group) querySplit(ctx context.Context, q fetch.Query, histograms []labe
 		}
 	}
 	return slices.DeleteFunc(split, func(s compare.Series) bool { return len(s.Samples) == 0 }), nil
+}
+
+// queryCounts returns the stored _count series of native histograms, under the labels of these histograms.
+func (g *Group) queryCounts(ctx context.Context, q fetch.Query, histograms []labels.Labels) ([]compare.Series, error) {
+	ofCount, counts := renamed(histograms, "_count")
+	return g.Storage.Query(ctx, fetch.Query{
+		Form: q.Form, Period: q.Period, IsNarrow: q.IsNarrow, Series: counts,
+		Name: func(set labels.Labels) (labels.Labels, bool) {
+			histogram, isWanted := ofCount[g.nameOfStored(set).Hash()]
+			return histogram, isWanted
+		},
+	})
 }
 
 // splitBatch is the number of histograms whose buckets are in memory at once.
