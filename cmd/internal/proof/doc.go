@@ -28,8 +28,7 @@
 //   - schedule: SettledTo, and two more times. Runs have reached a final result up to CheckedTo, and have looked as
 //     far as AwaitedTo. In between, samples were still on their way.
 //   - waiting: a hole whose samples may still arrive, from the backlog or from a server.
-//   - summary: what feature level 7 stores of the runs. Level 8 stores a whole proof, and level 9 also whether a
-//     finding is exact.
+//   - summary: the verified period, and one period that encloses the open findings.
 //
 // # Invariants
 //

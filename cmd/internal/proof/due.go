@@ -39,8 +39,7 @@ func (p *Proof) advance(r *Run, settledTo int64, every time.Duration) {
 //
 // The first run, or the first after a clock was ahead, checks the end of known, for the length of every. Later runs
 // continue at SettledTo once that much time has passed. A run is due earlier if the last run saw samples that were
-// still on their way. At feature level 7 it is also due if a refill has sent samples for a finding; it then starts at
-// the end of the verified period if that is near, so that it extends that period.
+// still on their way.
 func (p *Proof) Due(now time.Time, known fsm.Period, every time.Duration) (due fsm.Period, isDue bool) {
 	length, oldest := every.Milliseconds(), known.To-reachOf(every)
 	due = fsm.Period{From: p.SettledTo, To: known.To}
@@ -48,11 +47,6 @@ func (p *Proof) Due(now time.Time, known fsm.Period, every time.Duration) (due f
 	case p.CheckedTo == 0, p.CheckedTo > now.Add(fsm.FutureMax).UnixMilli():
 		due.From = max(known.To-length, known.From) // the cluster cannot have lost older samples
 		return due, due.To-due.From >= minute
-	case p.IsRefilled: // below feature level 8, only a run that starts before the findings resolves them
-		due.From = min(p.Findings.From, p.CheckedTo)
-		if p.Proven.To < due.From && due.From-p.Proven.To <= 2*length {
-			due.From = p.Proven.To
-		}
 	case p.AwaitedTo > max(p.CheckedTo, oldest) && p.Last.Result != fsm.VerifyFailed:
 		// While the destination is behind, a longer period would only show more samples in transit.
 		due.To = min(due.To, p.AwaitedTo+999) // a command takes whole seconds

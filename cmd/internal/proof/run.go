@@ -10,7 +10,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Run is the result that verify or refill reports to the leader. Below feature level 8, only VerifyRun is used.
+// Run is the result that verify or refill reports to the leader.
 type Run struct {
 	fsm.VerifyRun
 	Selection fsm.ProofSelection `json:"selection,omitzero"`

@@ -27,7 +27,7 @@
 //
 // # Invariants
 //
-//	UNA-1  With both keys off, or below feature level 7, no process is started.
+//	UNA-1  With both keys off, no process is started.
 //	UNA-2  One child per destination runs at a time. It ends with the leadership, the node's process, a change of the section, or its deadline.
 //	UNA-3  A child gets the admin socket, times, selectors and a gap's ID. Of its output, only an api.Attempt is kept.
 //	UNA-4  A run that has to wait, or is cancelled by a reload or a leader change, does not count as an attempt.
