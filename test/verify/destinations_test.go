@@ -1,6 +1,8 @@
 package verify
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/highlander-io/highlander/test/expect"
@@ -13,9 +15,14 @@ func TestGapIsRefilledAtEachDestinationWithoutFlags(t *testing.T) {
 	first, second := startVictoriaMetrics(t), startPrometheusStorage(t)
 	withoutURL := second.queryableAs("second")
 	delete(withoutURL, "verify")
-	// The gap is older than the destinations. They inherit it because level 8 does not record when they were added.
-	r := newRigWithPast(t, first, harness.NewCluster(t, 1, first.queryableAs("lts"), withoutURL).Set("cluster", "max_feature_level", 8))
-	node := r.Nodes[0]
+	// A destination inherits no gap from before it was added, so the node adds them while its clock is three hours behind.
+	cluster := harness.NewCluster(t, 1, first.queryableAs("lts"), withoutURL)
+	node, clock := cluster.Nodes[0], filepath.Join(t.TempDir(), "clock")
+	node.Seams = []string{"clock=" + clock}
+	expect.NoError(t, os.WriteFile(clock, []byte("-10800"), 0o600))
+	r := newRigWithPast(t, first, cluster)
+	r.WaitDrained("second")
+	expect.NoError(t, os.WriteFile(clock+".next", []byte("0"), 0o600), os.Rename(clock+".next", clock))
 	node.Set("verify", "prometheus", []string{r.a.url, r.b.url})
 	node.Reload()
 	r.deliverWithListedGap()

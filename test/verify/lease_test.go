@@ -2,7 +2,6 @@ package verify
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -31,30 +30,29 @@ func TestTwoRefillsAtOnceSendEachSampleOnce(t *testing.T) {
 	s.waitCount(`{cluster="shop"}`, 2*scrapes)
 }
 
-// At level 6 the standby's samples are stored too, which shows that the test has one that catches up.
+// The run without a refill shows that the test has a standby that catches up.
 func TestStandbyAddsNothingAfterARefill(t *testing.T) {
 	harness.OnlyForRelease(t)
 	t.Parallel()
-	for _, level := range []int{6, 7} {
-		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
+	for _, isRefilled := range []bool{false, true} {
+		t.Run(fmt.Sprint("refilled ", isRefilled), func(t *testing.T) {
 			t.Parallel()
 			to := startVictoriaMetrics(t)
-			cluster := harness.NewCluster(t, 1, harness.DestinationAt("lts", to.write)).Set("cluster", "max_feature_level", level)
+			cluster := harness.NewCluster(t, 1, harness.DestinationAt("lts", to.write))
 			s := &scene{rig: newRigOf(t, to, cluster.Set("sources", "failover_timeout", "10m"))}
 			s.addTarget("app", "host")
 			s.fillServers(always, always)
 			s.storeWithListedGap("a", always)
-			result := s.refillGap("--match", `{job="app"}`, "--only-matching") // which closes no gap
-			expectOutput(t, result, 0, "Sent 80 samples")
-			expect.Equal(t, "whether it says that it had no lease", strings.Contains(result.Stdout, "no lease"), level == 6)
+			if isRefilled {
+				result := s.refillGap("--match", `{job="app"}`, "--only-matching") // which closes no gap
+				expectOutput(t, result, 0, "Sent 80 samples")
+			}
 
 			for n := range scrapes {
 				s.send(s.Nodes[0].WriteURL(), "b", during(n, n+1), "cluster", "shop", "__replica__", "b")
 			}
 			time.Sleep(20 * time.Second) // a standby's samples are taken once none have come for six seconds
-			stored := expect.Value(to.storedTimes("work_total"))
-			t.Log("stored:", len(stored))
-			expect.Equal(t, "whether each scrape is stored once", len(stored) == scrapes, level == 7)
+			expect.Equal(t, "the stored scrapes", len(expect.Value(to.storedTimes("work_total"))), scrapes)
 		})
 	}
 }
