@@ -14,8 +14,9 @@ import (
 
 // newWorldWithCustomBuckets returns one with a histogram that is stored under the name that storedAs gives for each
 // minute, or not at all if that is empty.
-func newWorldWithCustomBuckets(t *testing.T, storedAs func(minutes int64) string) *world {
+func newWorldWithCustomBuckets(t *testing.T, isSent bool, storedAs func(minutes int64) string) *world {
 	w := newPlainWorld(t)
+	w.today.sendsNative = isSent
 	w.today.message = config.MessageV2
 	w.addTarget("app", "app:80", w.whole, constant(nhcbMetric))
 	delivered := &database{}
@@ -37,7 +38,7 @@ func newWorldWithCustomBuckets(t *testing.T, storedAs func(minutes int64) string
 
 func TestCustomBucketsCountAsStoredInEitherForm(t *testing.T) {
 	for _, nativeUntil := range []int64{0, 30, 60} {
-		w := newWorldWithCustomBuckets(t, func(minutes int64) string {
+		w := newWorldWithCustomBuckets(t, true, func(minutes int64) string {
 			if minutes < nativeUntil {
 				return nhcbMetric
 			}
@@ -56,7 +57,7 @@ func TestCustomBucketsCountAsStoredInEitherForm(t *testing.T) {
 // The destination gets the classic series even without send_native_histograms.
 func TestHoleInAConvertedHistogramIsRefilledOnce(t *testing.T) {
 	for _, sendsNative := range []bool{true, false} {
-		w := newWorldWithCustomBuckets(t, func(minutes int64) string {
+		w := newWorldWithCustomBuckets(t, true, func(minutes int64) string {
 			if 20 <= minutes && minutes < 25 {
 				return ""
 			}
@@ -68,4 +69,9 @@ func TestHoleInAConvertedHistogramIsRefilledOnce(t *testing.T) {
 		expect.Equal(t, "the result of the next run", w.refill().Before.Result, verify.Complete)
 		expect.Equal(t, "the sent samples", len(w.sent), 20)
 	}
+}
+
+func TestRemoteWrite2AloneSendsNoHistograms(t *testing.T) {
+	w := newWorldWithCustomBuckets(t, false, func(int64) string { return "" })
+	expect.Equal(t, "the result", w.refill().Before.Result, verify.Complete)
 }

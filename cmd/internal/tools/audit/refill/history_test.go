@@ -91,6 +91,7 @@ type site struct {
 // settings is the part of a server's configuration that decides what is sent.
 type settings struct {
 	convertsNHCB bool
+	sendsNative  bool
 	message      string // protobuf_message
 	external     map[string]string
 	rules        []*relabel.Config

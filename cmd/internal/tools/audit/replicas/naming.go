@@ -124,7 +124,7 @@ func (s *Server) NewRead(p compare.Period, matchers ...*labels.Matcher) fetch.Re
 		_, found := s.Config.Global.ExternalLabels[m.Name]
 		return found && m.Name != model.InstanceLabel // reads are divided by the instances in the database
 	}
-	isSent := s.entry.SendNativeHistograms || s.entry.ProtobufMessage == config.MessageV2
+	isSent := s.entry.SendNativeHistograms // also needed with remote write 2.0, although the manual of Prometheus denies it
 	isDelivered := s.destination.SendNativeHistograms == nil || *s.destination.SendNativeHistograms
 	own := slices.DeleteFunc(slices.Clone(matchers), isExternal)
 	if fetch.Matches(labels.EmptyLabels(), own) {
@@ -137,7 +137,7 @@ func (s *Server) NewRead(p compare.Period, matchers ...*labels.Matcher) fetch.Re
 	}
 	return fetch.Read{
 		Period: p, Matchers: own, Histograms: isSent && isDelivered, OnCustomBuckets: onConverted,
-		CustomBuckets: !s.entry.ConvertNHCBToClassic && (isSent && isDelivered || becomesClassic),
+		CustomBuckets: !s.entry.ConvertNHCBToClassic && isSent && (isDelivered || becomesClassic),
 		Name: func(read labels.Labels) (compare.Series, bool) {
 			for _, m := range matchers {
 				if isExternal(m) && !m.Matches(read.Get(m.Name)) {
