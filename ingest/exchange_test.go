@@ -147,7 +147,6 @@ func TestCurrentSourceLosesNothingWhateverIsSent(t *testing.T) {
 	t.Parallel()
 	for seed := range expect.Seeds(*streamSeeds) {
 		runFills(t, fmt.Sprint(seed), 3, func(c *cluster) {
-			c.commit(&fsm.ClusterOp{FeatureLevel: fsm.FeatureLevel})
 			c.keepCurrent()
 			c.commit(&fsm.SourceOp{Op: fsm.OpPromote, Group: fsm.GroupID{Name: "g"}, Source: "a"})
 			random := rand.New(rand.NewPCG(seed, 0))

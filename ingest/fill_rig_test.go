@@ -21,19 +21,10 @@ import (
 	"github.com/highlander-io/highlander/ingest"
 )
 
-// runFills is run for a cluster at the newest feature level, with fills.
+// runFills is run for a cluster with fills.
 func runFills(t *testing.T, name string, nodes int, test func(c *cluster), change ...func(*ingest.Options)) {
 	t.Helper()
-	runFillsAt(t, fsm.FeatureLevel, name, nodes, test, change...)
-}
-
-// runFillsAt is runFills for a cluster that is held at a feature level.
-func runFillsAt(t *testing.T, level uint64, name string, nodes int, test func(c *cluster), change ...func(*ingest.Options)) {
-	t.Helper()
-	runCase(t, name, nodes, func(c *cluster) {
-		c.commit(&fsm.ClusterOp{FeatureLevel: level})
-		test(c)
-	}, append([]func(*ingest.Options){func(o *ingest.Options) { o.Policy.Fill = true }}, change...)...)
+	runCase(t, name, nodes, test, append([]func(*ingest.Options){func(o *ingest.Options) { o.Policy.Fill = true }}, change...)...)
 }
 
 // scraper is a fake Prometheus server with targets that can fail. As the real one, it scrapes each target at an offset

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -12,7 +11,6 @@ import (
 func TestWarmFollowerGoesOnWithTheFills(t *testing.T) {
 	t.Parallel()
 	runFills(t, "", 3, func(c *cluster) {
-		c.commit(&fsm.ClusterOp{FeatureLevel: fsm.FeatureLevel})
 		for _, n := range c.nodes {
 			go func() { expect.NoError(c, n.Follow(c.Context())) }()
 		}

@@ -68,9 +68,6 @@ func startRig(t *testing.T, nodes int, p pace) *rig {
 		harness.DestinationAt("vm", r.vm.WriteURL()), harness.DestinationAt("tsdb", r.receiver.ReceiveURL()))
 	r.Set("sources", "failover_timeout", p.failover.String()).Set("sources", "max_lag", p.maxLag.String())
 	r.Set("sources", "preempt_after", (p.interval * 2 / 3).String()).Start().WaitReady() // so that the status is fresh
-	r.WaitStatus("feature level 2", func(s harness.Status) error {
-		return expect.ErrorUnless(s.Cluster.FeatureLevel >= 2, "it is %d", s.Cluster.FeatureLevel)
-	})
 	return r
 }
 

@@ -53,7 +53,7 @@ func newRig(t *testing.T, k kind) *rig {
 			MinBackoff: 30 * time.Millisecond, MaxBackoff: 5 * time.Second,
 		},
 	}
-	r.apply(expect.Value(fsm.Encode(&fsm.ClusterOp{FeatureLevel: fsm.Level2})))
+	r.apply(expect.Value(fsm.Encode(&fsm.ClusterOp{FeatureLevel: fsm.BaseLevel})))
 	r.apply(expect.Value(fsm.Encode(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts", URL: r.destination.URL})))
 	t.Cleanup(func() { r.stop() })
 	return r

@@ -13,6 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/cmd/internal/node/failover"
 	"github.com/highlander-io/highlander/cmd/internal/node/loop"
@@ -45,11 +47,12 @@ func (s *site) run(t *testing.T, lasting time.Duration) *site {
 		ctx, cancel := context.WithTimeout(t.Context(), lasting)
 		defer cancel()
 		s.began, s.nodes = time.Now(), map[string]*failover.Node{}
-		settings := config.Default()
+		settings, state := config.Default(), fsm.New(fsm.Options{})
+		state.Apply(&raft.Log{Index: 1, Data: expect.Value(fsm.Encode(&fsm.ClusterOp{FeatureLevel: fsm.BaseLevel}))})
 		for _, name := range names {
 			n := failover.New(failover.Deps{
 				Config: func() *config.Config { return &settings }, Cluster: s, Delivery: member{s, name},
-				State: fsm.New(fsm.Options{}), Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+				State: state, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
 			})
 			s.nodes[name] = n
 			go func() { _ = n.Run(ctx) }()

@@ -36,7 +36,7 @@ func newRoomRig(t *testing.T, batches int64) *roomRig {
 			return nil
 		},
 	}
-	r.apply(fsm.Encode(&fsm.ClusterOp{FeatureLevel: fsm.Level2}))
+	r.apply(fsm.Encode(&fsm.ClusterOp{FeatureLevel: fsm.BaseLevel}))
 	r.apply(fsm.Encode(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts"}))
 	r.update()
 	return r

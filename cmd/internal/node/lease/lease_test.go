@@ -21,7 +21,7 @@ func TestLeaseLastsWhileItsHolderLives(t *testing.T) {
 			err, _ := state.Apply(&raft.Log{Index: state.Applied() + 1, Data: entry}).(error)
 			return err
 		}
-		expect.NoError(t, apply(expect.Value(fsm.Encode(&fsm.ClusterOp{FeatureLevel: fsm.Level7}))))
+		expect.NoError(t, apply(expect.Value(fsm.Encode(&fsm.ClusterOp{FeatureLevel: fsm.BaseLevel}))))
 		k := &lease.Keeper{Holders: state.Leases, Now: time.Now}
 		k.Commit = func(_ context.Context, op *fsm.LeaseOp) error { return apply(expect.Value(fsm.Encode(op))) }
 		go func() { _ = k.RunOnLeader(t.Context()) }()
