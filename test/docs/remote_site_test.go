@@ -21,8 +21,8 @@ import (
 // A site and a central node start with the guide's configurations, and each command of the reference succeeds.
 func TestRemoteSiteRuns(t *testing.T) {
 	t.Parallel()
-	c := startCentre(t, 1, "")
-	node := c.newSite("east", c.Nodes[0], "").node.Start().WaitReady()
+	c := startCentre(t, 1)
+	node := c.newSite("east", c.Nodes[0]).node.Start().WaitReady()
 	for line := range strings.Lines(blockAfterMark(t, "docs/remote-site.md", "site-commands")) {
 		args := strings.Fields(comment.ReplaceAllString(line, ""))[1:]
 		if last := len(args) - 1; args[last] == "highlander.yml" {
@@ -51,7 +51,7 @@ func TestCentralFileExtendsClusterInit(t *testing.T) {
 
 // With the guide's load balancer, a site keeps delivering while any one central node is dead.
 func TestSiteWritesThroughTheLoadBalancer(t *testing.T) {
-	c := startCentre(t, 3, "")
+	c := startCentre(t, 3)
 	address := harness.Address(harness.FreePort())
 	addresses := []string{"bind :6745", "bind " + address}
 	for i, n := range c.Nodes {
@@ -59,7 +59,7 @@ func TestSiteWritesThroughTheLoadBalancer(t *testing.T) {
 	}
 	file := c.writeFile("haproxy.cfg", c.block("central-haproxy", addresses...))
 	harness.Start(t, "haproxy", harness.Debian(t, "haproxy", "haproxy"), "-db", "-f", file)
-	site := c.newSite("east", c.Nodes[0], "")
+	site := c.newSite("east", c.Nodes[0])
 	configure(t, site.node, replaceTexts(t, site.config, site.link.Address(), address))
 	site.start()
 	for _, n := range c.Nodes {

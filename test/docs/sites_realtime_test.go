@@ -13,9 +13,9 @@ import (
 
 // The site keeps the page's deadline, so this takes 40 minutes. Run it with -tags realtime -timeout 1h.
 func TestSiteGoesThroughADozenOutages(t *testing.T) {
-	c := startCentre(t, 1, "")
+	c := startCentre(t, 1)
 	thin := badlink.Options{BytesPerSecond: 4000, RoundTrip: 700 * time.Millisecond}
-	site := c.newSiteWith("east", c.Nodes[0], "", 1000, thin)
+	site := c.newSiteWith("east", c.Nodes[0], 1000, thin)
 	configure(t, site.node, replaceTexts(t, site.config, "deadline: 4s", "deadline: 2m"))
 	site.start()
 	var accepted uint64

@@ -37,8 +37,7 @@ type centre struct {
 	transport *http.Transport
 }
 
-// startCentre starts nodes of a program, or of the binary under test for "".
-func startCentre(t *testing.T, nodes int, program string) *centre {
+func startCentre(t *testing.T, nodes int) *centre {
 	c := &centre{Cluster: harness.NewCluster(t, nodes), t: t, dir: t.TempDir()}
 	c.storage = harness.StartPrometheus(t, harness.PrometheusOptions{Name: "storage", OutOfOrderWindow: "7d"})
 	c.toStorage = badlink.Start(t, c.storage.Web, badlink.Options{BytesPerSecond: 10_000_000})
@@ -52,7 +51,6 @@ func startCentre(t *testing.T, nodes int, program string) *centre {
 	c.transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(ca)
 	c.setUsers("east.1", "west.1")
 	for _, n := range c.Nodes {
-		n.Program = program
 		n.Client = &http.Client{Transport: c, Timeout: expect.Patience}
 		configure(t, n, c.sharedSettings())
 	}
@@ -165,21 +163,17 @@ func newRemoteSite(t *testing.T, name string, series int, link *badlink.Link) *r
 }
 
 // newSite prepares a site that writes to one central node. It starts no process.
-func (c *centre) newSite(name string, to *harness.Node, program string) *remoteSite {
-	return c.newSiteWith(name, to, program, 20, badlink.Options{BytesPerSecond: 250_000})
+func (c *centre) newSite(name string, to *harness.Node) *remoteSite {
+	return c.newSiteWith(name, to, 20, badlink.Options{BytesPerSecond: 250_000})
 }
 
-func (c *centre) newSiteWith(name string, to *harness.Node, program string, series int, o badlink.Options) *remoteSite {
+func (c *centre) newSiteWith(name string, to *harness.Node, series int, o badlink.Options) *remoteSite {
 	s := newRemoteSite(c.t, name, series, badlink.Start(c.t, to.Web, o))
-	s.node.Program = program
 	c.writeFile("lts.password", "secret") // the storage ignores it
 	c.writeFile("query.yml", c.block("direct-query", "/etc/highlander", c.dir))
 	s.config = c.block("site", "east", name, "/etc/highlander", c.dir,
 		"central.example:6745", s.link.Address(), "https://metrics.example", "http://"+c.storage.Web,
 		"a:9090", s.a.web, "b:9090", s.b.web, "deadline: 2m", "deadline: 4s", "25GiB", "1GiB")
-	if program != "" {
-		s.config = strings.ReplaceAll(s.config, "compression:", "# compression:") // 1.8.0 does not have this key
-	}
 	configure(c.t, s.node, s.config)
 	return s
 }
@@ -191,7 +185,7 @@ func (s *remoteSite) start() *remoteSite {
 	return s
 }
 
-// run runs a command of the site's own release, and returns its output whatever its exit status.
+// run runs a command at the site, and returns its output whatever its exit status.
 func (s *remoteSite) run(args ...string) string {
 	out, err := s.node.OwnCommand(args...)
 	s.T.Logf("%s: highlander %s: %v\n%s", s.name, strings.Join(args, " "), err, out)

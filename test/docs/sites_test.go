@@ -17,31 +17,25 @@ import (
 // sitesTrial takes two sites and a centre through the faults that the guide plans for.
 type sitesTrial struct {
 	*centre
-	east, west               *remoteSite
-	isCentreOld, areSitesOld bool
-	began                    time.Time // all servers are scraping since then
+	east, west *remoteSite
+	began      time.Time // all servers are scraping since then
 }
 
 func TestSites(t *testing.T) {
 	harness.OnlyForRelease(t)
 	t.Parallel()
-	old := harness.ReleaseBinary(t, harness.Release180)
-	t.Run("current", func(t *testing.T) { followSitesGuide(t, "", "") })
-	t.Run("old centre", func(t *testing.T) { followSitesGuide(t, old, "") })
-	t.Run("old sites", func(t *testing.T) { followSitesGuide(t, "", old) })
+	t.Run("highlander", followSitesGuide)
 	t.Run("vmagent", bufferInVMAgent)
 }
 
-func followSitesGuide(t *testing.T, centreProgram, siteProgram string) {
+func followSitesGuide(t *testing.T) {
 	t.Parallel()
-	s := &sitesTrial{centre: startCentre(t, 3, centreProgram), isCentreOld: centreProgram != "", areSitesOld: siteProgram != ""}
-	s.east = s.newSite("east", s.Followers()[0], siteProgram).start()
-	s.west = s.newSite("west", s.Leader(), siteProgram).start()
+	s := &sitesTrial{centre: startCentre(t, 3)}
+	s.east = s.newSite("east", s.Followers()[0]).start()
+	s.west = s.newSite("west", s.Leader()).start()
 	monitor := s.startMonitor()
 	s.awaitScrapes(s.east, s.west)
-	if found := s.east.run("doctor"); !s.areSitesOld {
-		expectSays(t, found, recognizesCentre)
-	}
+	expectSays(t, s.east.run("doctor"), recognizesCentre)
 
 	s.west.node.Stop()
 	until := s.switchOverWhileTheStorageFails()
@@ -51,14 +45,7 @@ func followSitesGuide(t *testing.T, centreProgram, siteProgram string) {
 		time.Sleep(10 * time.Second) // Prometheus starts scraping five seconds after it is ready
 	}
 	s.west.node.Start().WaitReady()
-	switch {
-	case s.areSitesOld: // the control: 1.8.0 takes these samples for lost
-		expectSays(t, s.east.run("verify", "--since", utc(s.began), "--until", until), "The storage is not complete")
-	case s.isCentreOld:
-		s.expectWaiting(until, "not visible yet")
-	default:
-		s.expectWaiting(until, "in central backlog")
-	}
+	s.expectWaiting(until, "in central backlog")
 	s.toStorage.Up()
 	s.WaitArrived("lts")
 
@@ -67,9 +54,7 @@ func followSitesGuide(t *testing.T, centreProgram, siteProgram string) {
 	s.west.link.Down()
 	s.expectWrongPassword()
 	s.rotatePassword()
-	if !s.isCentreOld {
-		expectOnlyWestSilent(t, monitor)
-	}
+	expectOnlyWestSilent(t, monitor)
 	s.west.link.Up()
 
 	s.expectEachScrapeOnce(s.east, s.west)
@@ -78,8 +63,8 @@ func followSitesGuide(t *testing.T, centreProgram, siteProgram string) {
 
 func bufferInVMAgent(t *testing.T) {
 	t.Parallel()
-	s := &sitesTrial{centre: startCentre(t, 1, "")}
-	s.east = s.newSite("east", s.Nodes[0], "")
+	s := &sitesTrial{centre: startCentre(t, 1)}
+	s.east = s.newSite("east", s.Nodes[0])
 	s.Kill()
 	_, url := harness.StartVMAgent(t, "http://"+s.toStorage.Address()+"/api/v1/write")
 	s.east.SetDestinations(harness.DestinationAt("lts", url))
@@ -143,19 +128,16 @@ var refillAtSite = regexp.MustCompile("at that site: `highlander (refill [^`]+)`
 
 // refillWest restores west's gap with the command that the centre suggests.
 func (s *sitesTrial) refillWest() {
-	until := time.Now()
-	s.awaitStored(s.west, until.Add(35*time.Second))
-	command := []string{"refill", "--since", utc(s.began), "--until", utc(until)}
-	if !s.isCentreOld {
-		expect.Eventually(s.t, "advice to refill at the site", func() error {
-			listed := s.Leader().Must("gap", "list")
-			advice := refillAtSite.FindStringSubmatch(strings.Join(strings.Fields(listed), " "))
-			if advice != nil {
-				command = strings.Fields(advice[1])
-			}
-			return expect.ErrorUnless(advice != nil, "%s", listed)
-		})
-	}
+	s.awaitStored(s.west, time.Now().Add(35*time.Second))
+	var command []string
+	expect.Eventually(s.t, "advice to refill at the site", func() error {
+		listed := s.Leader().Must("gap", "list")
+		advice := refillAtSite.FindStringSubmatch(strings.Join(strings.Fields(listed), " "))
+		if advice != nil {
+			command = strings.Fields(advice[1])
+		}
+		return expect.ErrorUnless(advice != nil, "%s", listed)
+	})
 	refilled := s.west.run(command...)
 	expectSays(s.t, refilled, "samples to lts.")
 	expectSays(s.t, refilled, "The storage is complete.")
@@ -165,12 +147,10 @@ func (s *sitesTrial) expectWrongPassword() {
 	status := s.WaitStatus("rejected requests", func(status harness.Status) error {
 		return expect.ErrorUnless(status.Problem("requests_rejected").Text != "", "%+v", status.Problems)
 	})
-	if !s.isCentreOld {
-		expectSays(s.t, status.Problem("requests_rejected").Text, `(user "east.1", group "east")`)
-	}
+	expectSays(s.t, status.Problem("requests_rejected").Text, `(user "east.1", group "east")`)
 	text := s.Leader().Command("status").Stdout
 	s.t.Log(text)
-	expect.Equal(s.t, "the centre claims a loss", strings.Contains(text, "samples are lost"), s.isCentreOld)
+	expect.Equal(s.t, "the centre claims a loss", strings.Contains(text, "samples are lost"), false)
 }
 
 func (s *sitesTrial) rotatePassword() {

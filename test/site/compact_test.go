@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
-	"strings"
 	"testing"
 	"time"
 
@@ -16,14 +15,11 @@ import (
 )
 
 // A real pair writes to three nodes, which send over a bad link and through HAProxy to three central nodes.
-func TestCompactLinkLosesNothingThroughFaultsAndAnUpgrade(t *testing.T) {
+func TestCompactLinkLosesNothingThroughFaults(t *testing.T) {
 	harness.OnlyForRelease(t)
 	t.Parallel()
 	storage := harness.StartPrometheus(t, harness.PrometheusOptions{Name: "storage", OutOfOrderWindow: "1h"})
 	centre := harness.NewCluster(t, 3, harness.DestinationAt("lts", storage.ReceiveURL()))
-	for _, n := range centre.Nodes {
-		n.Program = harness.ReleaseBinary(t, harness.Release180)
-	}
 	balancer := expect.Value(url.Parse(centre.Start().WaitReady().StartHAProxy()))
 	link := badlink.Start(t, balancer.Host, badlink.Options{BytesPerSecond: 250_000, RoundTrip: 200 * time.Millisecond})
 	to := harness.DestinationAt("central", "http://"+link.Address()+"/api/v1/write?highlander_group=east&highlander_source=site")
@@ -39,36 +35,16 @@ func TestCompactLinkLosesNothingThroughFaultsAndAnUpgrade(t *testing.T) {
 		}))
 		remote.WaitCurrent("east", "a")
 	}
-	waitDelivery := func(compression string) {
+	waitDelivery := func() {
 		t.Helper()
 		exporter.WaitScrapes(1, 3)
 		accepted := remote.Destination("central").Samples.Accepted
-		remote.WaitDestination("central", "delivery with compression "+compression, func(d harness.Destination) bool {
-			return d.Compression == compression && d.Samples.Delivered > accepted
+		remote.WaitDestination("central", "compact delivery", func(d harness.Destination) bool {
+			return d.Compression == "compact" && d.Samples.Delivered > accepted
 		})
 	}
-	expectStatus := func(words string) {
-		t.Helper()
-		if out := remote.Leader().Command("status").Stdout; !strings.Contains(strings.Join(strings.Fields(out), " "), words) {
-			t.Errorf("status does not print %q:\n%s", words, out)
-		}
-	}
 
-	waitDelivery("auto")
-	expectStatus("not highlander 1.9.0 or later")
-	for i, n := range centre.Nodes {
-		n.Stop()
-		n.Program = harness.Binary(t)
-		n.Start().WaitReady()
-		if i == 0 { // during an upgrade, the leadership can return to an old node
-			centre.MakeLeader(n)
-			waitDelivery("compact")
-			centre.MakeLeader(centre.Nodes[2])
-			waitDelivery("auto")
-		}
-	}
-	waitDelivery("compact")
-	expectStatus("Compact encoding is in use")
+	waitDelivery()
 	for range 15 {
 		time.Sleep(700 * time.Millisecond)
 		link.Reset()
@@ -76,12 +52,12 @@ func TestCompactLinkLosesNothingThroughFaultsAndAnUpgrade(t *testing.T) {
 	for _, cluster := range []*harness.Cluster{centre, remote} {
 		leader := cluster.Leader()
 		leader.Kill()
-		waitDelivery("compact")
+		waitDelivery()
 		leader.Start().WaitReady()
 	}
 
 	end := time.Now()
-	waitDelivery("compact")
+	waitDelivery()
 	want := expect.Value(readAllSamples(servers[0], end))
 	expect.Equal(t, "the server has the series of both targets", len(want) > 300, true)
 	expect.Eventually(t, "the same samples in the storage", func() error {

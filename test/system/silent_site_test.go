@@ -51,9 +51,8 @@ func TestSilentSiteIsReportedUntilItReturnsOrIsForgotten(t *testing.T) {
 	follower := centre.Followers()[0]
 	writeAsSite(t, follower, "once", "site", time.Now())
 	sites := map[string]*harness.Node{}
-	for name, program := range map[string]string{"east": "", "west": harness.ReleaseBinary(t, harness.Release180)} {
+	for _, name := range []string{"east", "west"} {
 		site := harness.NewNode(t, name, harness.DestinationAt("central", follower.WriteURL()+"?highlander_source=site&highlander_group="+name))
-		site.Program = program
 		sites[name] = site.Start().WaitReady()
 		harness.StartPrometheus(t, harness.PrometheusOptions{
 			Name: name, Labels: map[string]string{"site": name}, WriteURL: site.WriteURL(),

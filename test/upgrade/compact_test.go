@@ -3,6 +3,7 @@ package upgrade
 import (
 	"crypto/sha256"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/highlander-io/highlander/test/expect"
@@ -58,6 +59,44 @@ func TestCompactEncodingBetweenReleases(t *testing.T) {
 		sum := expect.Value(harness.Query("http://"+storage.Web, "sum(sum_over_time(pod[1h]))"))[0]
 		expect.Equal(t, "sum of the values", sum, rounds*pods*(pods-1)/8)
 	})
+}
+
+// Samples go from a site of 1.8.0 through this build to a centre of 1.8.0, which is then upgraded.
+func TestPeersWithoutTheCompactEncoding(t *testing.T) {
+	harness.OnlyForRelease(t)
+	t.Parallel()
+	const pods = 200
+	old := harness.ReleaseBinary(t, harness.Release180)
+	storage := harness.StartPrometheus(t, harness.PrometheusOptions{Name: "storage"})
+	start := func(program string, destination harness.Map) *harness.Cluster {
+		c := harness.NewCluster(t, 1, destination)
+		c.Nodes[0].Program = program
+		return c.Start().WaitReady()
+	}
+	centre := start(old, harness.DestinationAt("lts", storage.ReceiveURL()))
+	link := harness.DestinationAt("central", centre.Nodes[0].WriteURL())
+	link["compression"] = "compact"
+	relay := start("", link)
+	site := start(old, harness.DestinationAt("central", relay.Nodes[0].WriteURL()))
+
+	rounds := 0
+	deliverUntilStatusSays := func(words string) {
+		expect.Eventually(t, "a status with "+words, func() error {
+			harness.WriteTo(t, site.Nodes[0].WriteURL(), podsOf("pod", pods)...)
+			rounds++
+			site.WaitDrained("central")
+			relay.WaitDrained("central")
+			status := strings.Join(strings.Fields(relay.Nodes[0].Command("status").Stdout), " ")
+			return expect.ErrorUnless(strings.Contains(status, words), "%s", status)
+		})
+	}
+	deliverUntilStatusSays("not highlander 1.9.0 or later")
+	centre.Nodes[0].Stop()
+	centre.Nodes[0].Program = ""
+	centre.Start().WaitReady()
+	deliverUntilStatusSays("Compact encoding is in use")
+	centre.WaitDrained("lts")
+	expect.Equal(t, "stored samples", expect.Value(harness.CountSamples("http://"+storage.Web, "pod")), pods*rounds)
 }
 
 // The id of a compact request, and of one that takes several batches, depends on the output of the Snappy encoder. So a
