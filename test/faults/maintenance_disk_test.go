@@ -130,12 +130,13 @@ func TestMaintenanceDiskThatBlocksTheLogIsNamedByEveryNode(t *testing.T) {
 			bulk := r.growLog(12 << 20)
 			r.Node(lost).Kill()
 			r.wire.Heal()
-			for range 2 { // the advice must outlast the timeouts of the first commits
+			// The advice must outlast the timeouts of the first commits.
+			for _, pause := range []time.Duration{0, 15 * time.Second} {
+				time.Sleep(pause)
 				for _, n := range r.Running() {
 					awaitOutput(t, n, "status", 0, "Do not empty a data directory",
 						"Writes and delivery are waiting for disk space on n3, or for "+lost+" to return")
 				}
-				time.Sleep(15 * time.Second)
 			}
 			disk.MakeRoom()
 			r.WaitDrained(realStorage)
