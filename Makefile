@@ -2,7 +2,8 @@
 # make test    needs only Go: vet, the fast tests of the product's packages, and three real nodes through an outage
 # make test-full  the same with the slow tests, which -short skips; another name for `make test SHORT=`
 # make test-integration  the other tests of every change: real peers, faults, upgrades, the simulator (installs Debian packages as root)
-# make test-release  test-full, test-integration, and the tests that need not run with every change: test/README.md lists them
+# make test-release  test-full, test-integration, and the tests that need not run with every change: test/README.md lists them.
+#              Takes two hours; its stages, such as `make test-release-faults`, can also run separately
 # make test-realtime  automatic refills and a remote site's outages, with real programs and real waiting times; takes an hour
 # make race    the fast package tests under the race detector; `make race-full` adds the slow ones
 # make check   format, vet, a build for macOS, lint, race, a short run of every fuzz target, known vulnerabilities
@@ -70,7 +71,12 @@ NEED_ROOT := ^(TestAnotherUserAtThePort|TestRecoverRefusesFilesOfAnotherUser)$$
 INTEGRATION := integration-root integration-tools integration-clusters integration-prompeer integration-chart
 TESTS       := test test-full test-integration test-realtime $(INTEGRATION)
 
-.PHONY: $(TESTS) test-release race race-full race-build
+# The stages of `make test-release`, which the workflows in .github list too. Keep each below 40 minutes on two cores.
+ALONE            := verify fills site faults
+RELEASE_CLUSTERS := $(addprefix test-release-,$(ALONE) maintenance clusters)
+RELEASE_STAGES   := test-release-code $(RELEASE_CLUSTERS) test-release-xfs test-release-packages
+
+.PHONY: $(TESTS) test-release $(RELEASE_STAGES) race race-full race-build
 .PHONY: build check fmt vet macos lint fuzz vulnerabilities sim sim-compare mutations bench demo soak deps exporters release try-release image publish clean
 
 build:
@@ -87,10 +93,10 @@ CLUSTERS = -p $(if $(HIGHLANDER_RELEASE),1,2) -parallel 4 -count=1
 
 # The timeouts only end a package that hangs: on a busy machine one takes several times as long as usual.
 # All is compiled as the binary is, so that nothing is compiled twice; and vetted once.
-$(TESTS): export CGO_ENABLED := 0
-$(TESTS): export GOFLAGS := $(GOFLAGS) -trimpath -vet=off
+$(TESTS) test-release-code $(RELEASE_CLUSTERS): export CGO_ENABLED := 0
+$(TESTS) test-release-code $(RELEASE_CLUSTERS): export GOFLAGS := $(GOFLAGS) -trimpath -vet=off
 # This file lies within the module, so that `go test` takes no result with a skip from its cache.
-test test-full test-integration: export HIGHLANDER_SKIPS = $(CURDIR)/bin/$@.skips
+test test-full test-integration $(RELEASE_STAGES): export HIGHLANDER_SKIPS = $(CURDIR)/bin/$@.skips
 
 test race: SHORT := -short
 
@@ -130,15 +136,38 @@ test-realtime: deps build
 	HIGHLANDER_BINARY=$(CURDIR)/bin/highlander go test -tags realtime -count=1 -parallel 2 -timeout 100m \
 	  -run '^Test(GapClosesByItself|GapClosesAtTwoStorages|SiteGoesThroughADozenOutages)$$' ./test/verify ./test/docs
 
-.PHONY: test-xfs
-test-xfs: deps build
-	HIGHLANDER_BINARY=$(CURDIR)/bin/highlander HIGHLANDER_RELEASE=1 HIGHLANDER_FILE_SYSTEM=xfs \
-	  go test -count=1 -timeout 45m -run 'Disk|Room|FullNode' ./test/faults
+test-release:
+	@scripts/stages $(RELEASE_STAGES)
 
-test-release: export HIGHLANDER_RELEASE := 1
-test-release: deps exporters test-full test-integration test-xfs
+$(RELEASE_STAGES): export HIGHLANDER_RELEASE := 1
+$(RELEASE_STAGES): deps exporters build
+
+test-release-code:
+	@rm -f "$$HIGHLANDER_SKIPS"
+	@scripts/stages test-full vet $(filter-out integration-clusters,$(INTEGRATION))
+	@scripts/skips
+
+# These stages are integration-clusters in parts. The last one has every package that has no stage of its own.
+$(RELEASE_CLUSTERS): PART = ./test/$(@:test-release-%=%)
+test-release-faults: PART = -skip '^TestMaintenance' ./test/faults
+test-release-maintenance: PART = -run '^TestMaintenance' ./test/faults
+test-release-clusters: PART = $$(go list ./test/... | grep -E '$(ON_BINARY)' | grep -v $(ALONE:%=-e '/test/%$$'))
+$(RELEASE_CLUSTERS):
+	@rm -f "$$HIGHLANDER_SKIPS"
+	HIGHLANDER_BINARY=$(CURDIR)/bin/highlander go test $(CLUSTERS) -timeout 45m $(PART)
+	@scripts/skips
+
+test-release-xfs:
+	@rm -f "$$HIGHLANDER_SKIPS"
+	HIGHLANDER_BINARY=$(CURDIR)/bin/highlander HIGHLANDER_FILE_SYSTEM=xfs \
+	  go test -count=1 -timeout 45m -run 'Disk|Room|FullNode' ./test/faults
+	@scripts/skips
+
+test-release-packages:
+	@rm -f "$$HIGHLANDER_SKIPS"
 	scripts/deps podman runc ip man systemctl sudo scp rpm qemu-aarch64
 	cd test/packages && go test -count=1 -timeout 45m ./...
+	@scripts/skips
 
 exporters:
 	scripts/deps prometheus-node-exporter prometheus-blackbox-exporter prometheus-pushgateway

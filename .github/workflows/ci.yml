@@ -46,7 +46,9 @@ jobs:
         target: >-
           ${{ fromJSON(inputs.targets || contains(fromJSON('["push", "pull_request"]'), github.event_name)
           && '["fmt", "test SHORT=", "test-integration", "macos", "lint", "race"]'
-          || '["test-release", "test-realtime", "race-full", "vulnerabilities", "sim SEEDS=2000 ORDINARY=1 BY_RATE=1", "mutations"]') }}
+          || '["test-release-code", "test-release-verify", "test-release-fills", "test-release-site", "test-release-faults",
+          "test-release-maintenance", "test-release-clusters", "test-release-xfs", "test-release-packages",
+          "test-realtime", "race-full", "vulnerabilities", "sim SEEDS=2000 ORDINARY=1 BY_RATE=1", "mutations"]') }}
     # The tests run as root on Debian: they install its packages, and make network namespaces and loop devices.
     container:
       image: golang:1.26-bookworm
@@ -62,7 +64,7 @@ jobs:
       # With cgroup v2, a cgroup that contains processes cannot pass the memory controller on to its children. So
       # `podman --memory` works only after this container's processes have left its root cgroup.
       - name: Allow memory limits for nested containers
-        if: matrix.target == 'test-release'
+        if: matrix.target == 'test-release-packages'
         shell: bash
         run: |
           cd /sys/fs/cgroup

@@ -24,7 +24,10 @@ jobs:
     needs: tag
     uses: ./.github/workflows/ci.yml
     with:
-      targets: '["fmt", "test-release", "macos", "lint", "race-full", "vulnerabilities"]'
+      targets: >-
+        ["fmt", "macos", "lint", "race-full", "vulnerabilities",
+        "test-release-code", "test-release-verify", "test-release-fills", "test-release-site", "test-release-faults",
+        "test-release-maintenance", "test-release-clusters", "test-release-xfs", "test-release-packages"]
 
   publish:
     name: publish the image, the chart and the files
