@@ -20,7 +20,7 @@ func destination(keys string) string {
 // checkFile does what `config check` does with a file in dir. It returns the warnings and the error as one text.
 func checkFile(t *testing.T, dir, text string, getenv func(string) string) (config.Config, string) {
 	t.Helper()
-	c, warnings, err := config.LoadWithEnv(write(t, filepath.Join(dir, "h.yml"), text), getenv)
+	c, warnings, err := config.Load(write(t, filepath.Join(dir, "h.yml"), text), getenv)
 	if err == nil {
 		var more []config.Warning
 		more, err = c.Check(time.Now())

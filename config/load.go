@@ -19,11 +19,10 @@ import (
 
 // Load reads a configuration file. Keys that are not in the file have their defaults. Load does not validate, because flags may still
 // change values: apply them to the result, then call Validate.
-func Load(path string) (Config, []Warning, error) { return LoadWithEnv(path, nil) }
-
-// LoadWithEnv is Load, and replaces ${NAME} in values by what getenv returns. An empty result is an error, unless the
+//
+// It replaces ${NAME} in values by what getenv returns. An empty result is an error, unless the
 // value has a default: ${NAME:-default}. If getenv is nil, values stay as they are.
-func LoadWithEnv(path string, getenv func(name string) string) (Config, []Warning, error) {
+func Load(path string, getenv func(name string) string) (Config, []Warning, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return Config{}, nil, fmt.Errorf("configuration file: %w", err)
@@ -40,7 +39,7 @@ func LoadWithEnv(path string, getenv func(name string) string) (Config, []Warnin
 func Parse(data []byte) (Config, []Warning, error) { return parse(data, "", nil) }
 
 // LoadStoragePath reads only storage.path of a file, so that commands find a node whose file has an error elsewhere. It
-// returns an empty text if the file does not have the key. getenv is as for LoadWithEnv.
+// returns an empty text if the file does not have the key. getenv is as for Load.
 func LoadStoragePath(path string, getenv func(name string) string) (string, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {

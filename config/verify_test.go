@@ -85,7 +85,7 @@ func TestFileOfADestinationIsRelativeToTheConfiguration(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "highlander.yml")
 	text := withDestinationSections(`{query_url: "http://a", query_http_config: query.yml}`, "null", "{}")
 	expect.NoError(t, os.WriteFile(file, []byte(text), 0o600))
-	c, _, err := config.Load(file)
+	c, _, err := config.Load(file, nil)
 	expect.NoError(t, err)
 	expect.Equal(t, "the file", c.VerifyOf("first").QueryHTTPConfig, filepath.Join(filepath.Dir(file), "query.yml"))
 	plain := validConfig(t, withDestinationSections("null", "null", "{}"))

@@ -127,7 +127,7 @@ func (d *Destination) moveCursor(c *CursorMove, limit uint64, mostLanes int) err
 		t.Backlog = t.Backlog.Plus(b)
 		d.Tenants[name] = t
 		rest, enough := left.minus(b)
-		left, fits = rest, fits && enough && b.Entries > 0 && !CarriesAllGroups(name)
+		left, fits = rest, fits && enough && b.Entries > 0 && !carriesAllGroups(name)
 	}
 	switch {
 	case !fits:

@@ -47,7 +47,7 @@ func TestRefillsAreRememberedPerDestination(t *testing.T) {
 	after := restored(t, snapshotBytes(t, m.FSM))
 	expect.Equal(t, "at lts", fmt.Sprint(after.RefilledAt(prod, "lts")), "[{100000 200000}]")
 	expect.Equal(t, "at another one", fmt.Sprint(after.RefilledAt(prod, "other")), "[{100000 150000}]")
-	expect.Equal(t, "at any", fmt.Sprint(after.Refilled(prod)), "[{100000 200000}]")
+	expect.Equal(t, "at any", fmt.Sprint(after.RefilledAt(prod, "")), "[{100000 200000}]")
 }
 
 func TestAttemptsAreKeptPerDestination(t *testing.T) {

@@ -57,9 +57,9 @@ func (o *GapOp) applyTo(s *state, _ uint64) error {
 	return nil
 }
 
-// Selects uses g as a filter: it reports whether o has the ID, Group, Destination and Cause of g. A field that is empty
+// selects uses g as a filter: it reports whether o has the ID, Group, Destination and Cause of g. A field that is empty
 // in g matches every gap.
-func (g *GapRecord) Selects(o *GapRecord) bool {
+func (g *GapRecord) selects(o *GapRecord) bool {
 	switch {
 	case g.ID != 0 && g.ID != o.ID, g.Cause != "" && g.Cause != o.Cause:
 		return false
@@ -74,7 +74,7 @@ func (g *GapRecord) Selects(o *GapRecord) bool {
 // is 0).
 func (s *state) acknowledgeGaps(selection *GapRecord) {
 	for i := range s.gaps.list {
-		if g := &s.gaps.list[i]; selection.Selects(g) && !g.IsClosed() {
+		if g := &s.gaps.list[i]; selection.selects(g) && !g.IsClosed() {
 			g.Acknowledged = true
 		}
 	}
@@ -82,7 +82,7 @@ func (s *state) acknowledgeGaps(selection *GapRecord) {
 		// Readers may still have the old slice.
 		group.watch.Provisional = slices.Clone(group.watch.Provisional)
 		for i := range group.watch.Provisional {
-			if g := &group.watch.Provisional[i]; selection.Selects(g) && g.To == 0 {
+			if g := &group.watch.Provisional[i]; selection.selects(g) && g.To == 0 {
 				g.Acknowledged = true
 			}
 		}
@@ -101,8 +101,8 @@ func (s *state) closeGaps(stored *GapRecord, now int64) {
 	var passedOn []GapRecord
 	for i := range s.gaps.list {
 		g := &s.gaps.list[i]
-		isOwn := selection.Selects(g) && g.Destination == stored.Destination
-		isOfAll := stored.ClosedBy == ClosedByRefill && g.Destination == "" && (&GapRecord{Group: stored.Group}).Selects(g)
+		isOwn := selection.selects(g) && g.Destination == stored.Destination
+		isOfAll := stored.ClosedBy == ClosedByRefill && g.Destination == "" && (&GapRecord{Group: stored.Group}).selects(g)
 		if !isOwn && !isOfAll {
 			continue
 		}

@@ -39,17 +39,17 @@ func lanesMax(featureLevel uint64) int {
 // name, d.Tenants also has cursors that serve all groups, such as a replay's. These do not count.
 func (d *Destination) countLanes() (n int) {
 	for key := range d.Tenants {
-		if !CarriesAllGroups(key) {
+		if !carriesAllGroups(key) {
 			n++
 		}
 	}
 	return n
 }
 
-// CarriesAllGroups reports whether the extra cursor with this key in Destination.Tenants delivers samples of any group,
+// carriesAllGroups reports whether the extra cursor with this key in Destination.Tenants delivers samples of any group,
 // rather than of one tenant or group. Three kinds do: a replay's cursor, the cursor for old samples that arrive after
 // newer ones (LateLane), and the cursor for a backlog that was postponed to send new samples first.
-func CarriesAllGroups(key string) bool {
+func carriesAllGroups(key string) bool {
 	return key == ReplayLane || key == LateLane || strings.HasPrefix(key, overtakenPrefix)
 }
 

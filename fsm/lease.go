@@ -123,10 +123,6 @@ func (f *FSM) Leases() map[GroupID]string {
 	return maps.Clone(f.state.refills.holders)
 }
 
-// Refilled returns the periods for which the refill command has lately copied a group's samples from the Prometheus
-// servers to any destination. They are sorted and do not overlap.
-func (f *FSM) Refilled(id GroupID) []Period { return f.RefilledAt(id, "") }
-
 // RefilledAt returns the periods of a group for which refills have lately sent samples to one destination, or to any if
 // the name is empty. They are sorted and do not overlap. Records from below feature level 9 name no destination, and
 // count for all.

@@ -27,7 +27,7 @@ func DecideAtGap(
 	// bufferLeavesNoGap does not apply here: it estimates from arrival times, which are meaningless for a standby that
 	// has just caught up. An unknown rate, as after a restart of this node, does not disqualify a standby.
 	to := r.bestStandby(r.listStandbys(func(name string, a Arrival) bool {
-		sendsTooLittle := a.Rate < EnoughShare*arrivals[g.Current].Rate
+		sendsTooLittle := a.Rate < enoughShare*arrivals[g.Current].Rate
 		return r.hasNewerSamples(name, a) && a.ResumedAt < gap.Until && !sendsTooLittle
 	}))
 	if to != "" {

@@ -192,7 +192,7 @@ func createFile(f newFile) error {
 
 // warnOfPlan prints the warnings that `config check` would give for the first new configuration file.
 func (c *invocation) warnOfPlan(plan *clusterplan.Plan) {
-	cfg, _, err := config.Load(filepath.Join(plan.Dir, plan.Added[0].Name, clusterplan.NodeFile))
+	cfg, _, err := config.Load(filepath.Join(plan.Dir, plan.Added[0].Name, clusterplan.NodeFile), nil)
 	if err != nil {
 		return // ConfigurationOf has parsed the same text
 	}

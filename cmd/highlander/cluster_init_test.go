@@ -61,8 +61,8 @@ func TestClusterInit(t *testing.T) {
 	for path, content := range before {
 		expect.Equal(t, path, after[path], content)
 	}
-	n1, _, _ := config.Load("n1/highlander.yml")
-	n5, _, _ := config.Load("n5/highlander.yml")
+	n1, _, _ := config.Load("n1/highlander.yml", nil)
+	n5, _, _ := config.Load("n5/highlander.yml", nil)
 	expect.Equal(t, "hash", n5.Hash(), n1.Hash())
 	expect.Equal(t, "own settings", n5.Node.ID+" "+n5.Cluster.TLS.KeyFile, "n5 n5/n5.key")
 	expect.Equal(t, "CA", after["n5/ca.crt"], after["n1/ca.crt"])
@@ -115,7 +115,7 @@ func TestClusterInitFollowsTheManual(t *testing.T) {
 	t.Chdir(t.TempDir())
 	p := newTestProgram()
 	p.check(t, threeNodes+" --remote-write.url http://second/w", exitDone, "write?highlander_group=prod&highlander_source=a")
-	n1, _, _ := config.Load("n1/highlander.yml")
+	n1, _, _ := config.Load("n1/highlander.yml", nil)
 	expect.Equal(t, "destinations", n1.RemoteWrite[0].Name+" "+n1.RemoteWrite[1].Name, "lts lts-2")
 
 	before := readTree(t)

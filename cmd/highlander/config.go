@@ -43,7 +43,7 @@ func (c *invocation) loadConfig(file string, expand bool) (config.Config, []conf
 	if expand {
 		getenv = c.getenv
 	}
-	cfg, warnings, err := config.LoadWithEnv(file, getenv)
+	cfg, warnings, err := config.Load(file, getenv)
 	if err != nil {
 		return cfg, warnings, err
 	}

@@ -26,7 +26,7 @@ sources:
     - {groups: ["edge-1", "*-slow"], failover_timeout: 7m, max_lag: 9m, preempt_after: 0s}
     - {tenants: [b], max_lag: 3m, fill: false}
 `), 0o600))
-	c, _, err := config.Load(file)
+	c, _, err := config.Load(file, nil)
 	expect.NoError(t, err)
 	o := ingestOptions(&c)
 	for _, tt := range []struct {

@@ -71,7 +71,7 @@ func (t *Tracker) Sources(id fsm.GroupID) (list []SourceStatus) {
 const (
 	// A current source is partial if its samples per second are below partialRatio times those of a standby.
 	partialRatio = 0.9
-	// smallRatio is the same for a current source that is replaced. It leaves a margin below fsm.EnoughShare.
+	// smallRatio is the same for a current source that is replaced. It leaves a margin below fsm.enoughShare.
 	smallRatio = 0.4
 	// swingRatio is how far the ratio may rise in between.
 	swingRatio = 0.6

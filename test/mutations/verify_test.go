@@ -170,7 +170,7 @@ var ofVerify = []mutation{
 		name:     "a refill at one destination counts for another",
 		file:     "cmd/internal/node/unattended/gaps.go",
 		old:      `RefilledAt(groupOf(g), s.name)`,
-		new:      `Refilled(groupOf(g))`,
+		new:      `RefilledAt(groupOf(g), "")`,
 		caughtBy: in("cmd/internal/node/unattended", "DestinationThatWasDownRefillsTheGapThatItInherits"),
 	},
 	{

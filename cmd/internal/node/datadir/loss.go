@@ -16,8 +16,8 @@ const (
 	// LossFile is the file in which a repair records what it could not save. A repair resets the counters, so the
 	// status can report the loss only from this file.
 	LossFile = "loss.json"
-	// LossShownFor is how long the status shows a loss as a problem, unless it is acknowledged.
-	LossShownFor = 24 * time.Hour
+	// lossShownFor is how long the status shows a loss as a problem, unless it is acknowledged.
+	lossShownFor = 24 * time.Hour
 )
 
 // Loss describes the entries that a repair could not read, and that were not yet delivered to a destination.
@@ -30,7 +30,7 @@ type Loss struct {
 }
 
 // IsShown reports whether there is a loss that is recent enough to be shown as a problem.
-func (l Loss) IsShown(now time.Time) bool { return l.Entries > 0 && now.Sub(l.Repaired) < LossShownFor }
+func (l Loss) IsShown(now time.Time) bool { return l.Entries > 0 && now.Sub(l.Repaired) < lossShownFor }
 
 // Period describes the time in which samples are missing: "between 2026-03-01 12:00:05 and 2026-03-01 12:03:10 UTC".
 func (l Loss) Period() string {
