@@ -182,7 +182,7 @@ func sampleDocument() api.Document {
 	seen := testNow.Add(-2 * time.Second)
 	return api.Document{
 		Node: api.NodeStatus{ID: "n1", UUID: "u1", Role: "leader", Version: "0.1.0", ConfigHash: "abcd"},
-		Cluster: api.ClusterStatus{UUID: "cu", Leader: "n1", Term: 3, FeatureLevel: 1, Nodes: []api.MemberStatus{
+		Cluster: api.ClusterStatus{UUID: "cu", Leader: "n1", Term: 3, FeatureLevel: 9, Nodes: []api.MemberStatus{
 			{ID: "n1", UUID: "u1", Address: "10.0.0.1:6746", Voter: true, Reachable: true, AppliedIndex: 812, Version: "0.1.0", ConfigHash: "abcd", FreeBytes: 5 << 30},
 			{ID: "n2", UUID: "u2", Address: "10.0.0.2:6746", Voter: true, Reachable: true, AppliedIndex: 811, Version: "0.1.0", ConfigHash: "abcd", FreeBytes: 1 << 20, Full: true},
 			{ID: "n3", UUID: "u3", Address: "10.0.0.3:6746", Voter: false, Reachable: true, AppliedIndex: 5, Version: "0.1.1", ConfigHash: "abce", FreeBytes: 9 << 30},
@@ -202,6 +202,7 @@ func sampleDocument() api.Document {
 			{Name: "lts", State: "up", Cursor: 811, Backlog: api.Backlog{Entries: 1, Samples: 2000, Bytes: 31000, OldestSeconds: 0.4}, Samples: api.DestinationSamples{Accepted: 9000, Delivered: 7000}},
 			{Name: "other", State: "blocked", Cursor: 3, Error: "401 Unauthorized: no\nentry", Samples: api.DestinationSamples{DeadLetter: 5, Dropped: map[string]uint64{"purged": 4, "relabel": 2}}},
 		},
+		Gaps:    api.SummarizeGaps(nil, testNow.Add(-time.Hour).UnixMilli(), testNow),
 		Storage: api.StorageStatus{FirstIndex: 1, LastIndex: 812, WALBytes: 12345678, FreeBytes: 5 << 30},
 		Problems: []api.Problem{{
 			Kind: "configuration_differs", Severity: api.Warning, Since: testNow.Add(-5 * time.Minute),
@@ -442,7 +443,7 @@ func TestStatusCheck(t *testing.T) {
 	}
 	doc.Problems = nil
 	a.answers["GET /v1/status"] = doc
-	a.check(t, "status --check", exitDone, "No problems. Writes are accepted, but 12 samples were dropped or refused or rejected.")
+	a.check(t, "status --check", exitDone, "No problems. Writes are accepted, no gaps since 14:04 UTC, but 5 samples were refused.")
 }
 
 // `status --watch` goes on when the node does not answer for a while. A signal ends it. On a terminal the output has colours.

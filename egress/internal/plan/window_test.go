@@ -121,9 +121,9 @@ func TestNextWindowGrowsWhileTheLastOneIsSent(t *testing.T) {
 	})
 }
 
-func TestLargeWindowIsNotRecordedForOlderLeaders(t *testing.T) {
+func TestWindowOfAnySizeIsRecorded(t *testing.T) {
 	expect.Slow(t)
-	for series, want := range map[int]int{70: 1, 800: 0} {
+	for _, series := range []int{70, 800} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newRegroupingSession(t)
 			s.deps.Budget.Set(1 << 30)
@@ -137,7 +137,7 @@ func TestLargeWindowIsNotRecordedForOlderLeaders(t *testing.T) {
 			s.scrape(heavySeries(series))
 			s.start(t)
 			time.Sleep(time.Minute)
-			expect.Equal(t, "recorded windows", len(s.State.Windows(fixture.Destination, false, "")), want)
+			expect.Equal(t, "recorded windows", len(s.State.Windows(fixture.Destination, false, "")), 1)
 		})
 	}
 }
