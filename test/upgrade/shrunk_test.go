@@ -37,7 +37,6 @@ func TestShrunkDiskOfAReleaseIsUsedAgainOnceItHasRoom(t *testing.T) {
 // The recorded reserve lets a node tell a raised setting from files that have grown, so a start must keep it until the
 // log fits with the new setting.
 func TestRecordedReserveOfAReleaseIsKeptUntilTheLogFits(t *testing.T) {
-	t.Parallel()
 	s, n := withFixture(t, harness.Release1110)
 	file := filepath.Join(n.Dir, "min-free-bytes")
 	recorded := string(expect.Value(os.ReadFile(file)))
