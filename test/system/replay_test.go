@@ -86,8 +86,8 @@ func refuseOutage(t *testing.T, nodes int) (*harness.Rig, *harness.Prometheus) {
 	if stored := countOutage(t, p); d.Held.Samples < outageSamples/2 || stored > outageSamples/2 {
 		t.Fatalf("%d of %d samples are held, and %d stored; want about two hours refused", d.Held.Samples, outageSamples, stored)
 	}
-	if left := time.Until(d.Held.Until); left < 23*time.Hour || left > 24*time.Hour {
-		t.Errorf("the samples are held until %v, want 24 hours", d.Held.Until)
+	if left := time.Until(d.Held.Until); left < 119*time.Hour || left > 120*time.Hour {
+		t.Errorf("the samples are held until %v, want five days", d.Held.Until)
 	}
 	action := waitTooOldProblem(r, "they can be sent again").Action
 	if !strings.Contains(action, "out_of_order_time_window to 5h") || !strings.Contains(action, "`highlander destination replay lts`") {
