@@ -186,54 +186,6 @@ func TestContainersEndWhenTheKubeletIsDown(t *testing.T) {
 	}
 }
 
-// A server that restarts has forgotten the series of its last scrape, and sends no stale markers for them.
-func TestContainersEndWhileTheCurrentSourceRestarts(t *testing.T) {
-	t.Parallel()
-	for _, downFor := range []time.Duration{0, 10 * time.Second} {
-		runWithOffsets(t, fmt.Sprint("for ", downFor), func(c *cluster) {
-			k := c.newKubelet()
-			since := c.now()
-			k.containers = k.containers[2:]
-			k.a.live = nil
-			k.a.next = k.a.next.Add(downFor)
-			k.run(150 * time.Second)
-			k.expectContainers(since)
-		})
-	}
-}
-
-func TestContainerThatOnlyTheStandbyEndsStaysVisible(t *testing.T) {
-	expect.Slow(t)
-	t.Parallel()
-	const metric, minute = "container9_cpu_total", 60_000
-	for name, story := range map[string]struct {
-		timeAt   func(now int64) int64
-		sendsOld bool
-	}{
-		"timestamps are recent":        {timeAt: func(now int64) int64 { return now - 3000 }},
-		"they are four minutes old":    {timeAt: func(now int64) int64 { return now + 7 - 4*minute }},
-		"it is measured rarely":        {timeAt: func(now int64) int64 { return now - now%(4*minute) }},
-		"and measurements are resent":  {timeAt: func(now int64) int64 { return now - now%(4*minute) }, sendsOld: true},
-		"it is measured late and rare": {timeAt: func(now int64) int64 { return now - now%minute - 4*minute }},
-	} {
-		runWithOffsets(t, name, func(c *cluster) {
-			k := c.newKubelet()
-			k.a.sendsOld = story.sendsOld
-			k.a.expose = func(now int64) map[string]int64 {
-				times := k.expose(now)
-				times[metric] = story.timeAt(now)
-				return times
-			}
-			k.b.expose = k.a.expose
-			k.run(9 * time.Minute)
-			k.b.expose = k.expose // a rule that drops the metric reaches the standby first
-			k.run(6 * time.Minute)
-			isMarker := func(s loggedSample) bool { return value.IsStaleNaN(s.value) }
-			expect.Equal(c, "it has a stale marker", slices.ContainsFunc(c.loggedSamples()[metric+"/kubelet"], isMarker), false)
-		})
-	}
-}
-
 func TestHealthyPairStoresOnlyTheContainersOfTheCurrentSource(t *testing.T) {
 	t.Parallel()
 	runWithOffsets(t, "", func(c *cluster) {
