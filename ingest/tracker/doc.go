@@ -14,7 +14,7 @@
 //	paths.go      chooses the one path that stands for a server
 //	path_audit.go checks now and then that they bring the same samples; path_difference.go says which one does not
 //	servers.go    finds several servers that use one name
-//	replica_values.go finds a source that sends several values of the replica label
+//	replica_values.go finds series that differ only in the replica label
 //	status.go     returns the figures for the status page
 //
 // # Invariants

@@ -165,7 +165,7 @@ func (r *Router) write(ctx context.Context, rq *Request, turn merge.Turn) (Answe
 	if written.IsNew && !rq.From.NeverCurrent {
 		var room [64]tracker.Scrape // enough for a usual request, which then allocates nothing here
 		rq.seen.NoteDelivered(turn.Epoch(), rq.Scan.Counts, rq.readScrapes(room[:], (*wire.Series).IsUp), rq.Host)
-		rq.seen.NoteReplicaValues(rq.Scan.Identities, rq.Scan.Counts.MaxTime)
+		rq.seen.NoteReplicaValues(&rq.Scan.Request, rq.Labels)
 	}
 	if err := r.deps.Counters.AddBeforeResponse(ctx, &rq.Request, written.Unwritten); err != nil {
 		return Answer{}, err

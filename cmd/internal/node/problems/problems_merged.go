@@ -12,8 +12,8 @@ func findSeriesMerged(l *Observation, report func(api.Problem)) {
 	for group, merged := range l.MergedSeries {
 		report(api.Problem{
 			Subject: SubjectOf(group, ""), Effect: api.DataLost,
-			Text: fmt.Sprintf("Source %s of %s sends several values of the replica label, which highlander removes: "+
-				"series that differ only in that label are merged, and lose samples", text.Name(merged.Source), GroupText(group)),
+			Text: fmt.Sprintf("Source %s of %s sends several values of the replica label for one series: "+
+				"highlander removes that label, so these series are merged and lose samples", text.Name(merged.Source), GroupText(group)),
 			Detail: "The values include " + text.Names(merged.Values) + ".",
 			Action: "An exporter or a target probably has a label of that name. Use __replica__ as the replica label, in " +
 				"the servers' external_labels and in sources.labels, and remove the old name from both." + queueWarning,
