@@ -67,3 +67,12 @@ func TestReplicaLabelThatMergesNothingIsNoFinding(t *testing.T) {
 	})
 	expect.Equal(t, "the result", w.refill().Before.Result, verify.Complete)
 }
+
+func TestSeriesThatTakeTurnsAreNotMerged(t *testing.T) {
+	w := newWorldWithReplicaLabel(t, func(w *world) {
+		turn := func(n int64) func(int, int64) bool { return func(_ int, at int64) bool { return at/minute%2 == n } }
+		w.addTarget("federate", "balancer:9090", w.whole,
+			constant("lag", "replica", "0").onlyIf(turn(0)), constant("lag", "replica", "1").onlyIf(turn(1)))
+	})
+	expect.Equal(t, "the result", w.refill().Before.Result, verify.Complete)
+}

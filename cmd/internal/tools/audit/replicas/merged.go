@@ -1,6 +1,7 @@
 package replicas
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -86,6 +87,26 @@ func (g *Group) replicaOrigins() []string {
 type variant struct {
 	replica labels.Labels // only the replica labels
 	span    compare.Period
+	times   []int64 // of the first sample in each minute, because all samples of all variants would take too much memory
+}
+
+func newVariant(replica labels.Labels, samples []compare.Sample) variant {
+	v := variant{replica: replica, span: compare.SpanOf(samples)}
+	for i, s := range samples {
+		if i == 0 || s.T/minute != samples[i-1].T/minute {
+			v.times = append(v.times, s.T)
+		}
+	}
+	return v
+}
+
+// collidesWith reports whether the variant has a timestamp in common with samples. Variants that take turns, as those of
+// a pair that is federated through a load balancer, lose nothing when they are merged.
+func (v variant) collidesWith(samples []compare.Sample) bool {
+	return slices.ContainsFunc(v.times, func(t int64) bool {
+		_, isFound := slices.BinarySearchFunc(samples, t, func(s compare.Sample, t int64) int { return cmp.Compare(s.T, t) })
+		return isFound
+	})
 }
 
 // findMergedAmong does the work of FindMerged for the series that match. Its findings count the samples of all variants
@@ -100,9 +121,9 @@ func (g *Group) findMergedAmong(
 		read.Name = s.withReplicaLabels
 		read.Keep = func(series compare.Series) bool {
 			key := series.Sent.Hash()
-			own := variant{series.Labels.MatchLabels(true, g.replica...), compare.SpanOf(series.Samples)}
+			own := newVariant(series.Labels.MatchLabels(true, g.replica...), series.Samples)
 			i := slices.IndexFunc(variants[key], func(other variant) bool {
-				return other.span.Overlaps(own.span) && !labels.Equal(other.replica, own.replica)
+				return !labels.Equal(other.replica, own.replica) && other.collidesWith(series.Samples)
 			})
 			if i >= 0 && (foundOn[key] == nil || foundOn[key] == s) {
 				foundOn[key] = s
