@@ -143,7 +143,7 @@ func (t *Table) recordSourceUp(g *target, from sourceID, at int64) {
 func (t *Table) LooksScraped() bool { return t.scrapedVotes > 0 }
 
 // LooksScrapedWithoutInstance reports whether most series would look scraped if they had an instance. The results of
-// rules often have only a job too, and not always a colon in their names. So some series must be named like a counter.
+// rules often have only a job too, and not always a colon in their names. So some name must end in `_total`.
 func (t *Table) LooksScrapedWithoutInstance() bool {
 	return t.withOnlyJob.counters > 0 && t.scrapedVotes+2*t.withOnlyJob.series > 0
 }

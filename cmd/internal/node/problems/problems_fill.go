@@ -82,7 +82,7 @@ func findGroupLacksUp(l *Observation, report func(api.Problem)) {
 					"that loses targets is not replaced", GroupText(f.Group)),
 				Action: "Keep the metrics up and scrape_* in the sources' write_relabel_configs; to avoid paying for them, drop them in " +
 					"highlander instead. If a target's own cluster label created this group, set the group in the URL. " +
-					"If you do not need fills, set fill: false in sources.overrides." + queueWarning,
+					"If they only relay pushed samples, or you do not need fills, set fill: false in sources.overrides." + queueWarning,
 			})
 		}
 	}
