@@ -10,7 +10,7 @@ import (
 
 // CLU-1: a directory with entries of one cluster notes no entries of another one.
 func TestEntriesOfAnotherClusterAreNotNoted(t *testing.T) {
-	d := expect.Value(OpenDir(t.TempDir(), "n1", false))
+	d := expect.Value(OpenDir(t.TempDir(), DirOptions{Name: "n1"}))
 	defer d.Close()
 	expect.NoError(t, d.promiseTo("c", true), d.markHasEntries("c"))
 	expect.Error(t, d.markHasEntries("other"), errMoved, "")

@@ -19,7 +19,7 @@ import (
 
 func openDir(t *testing.T, path, name string, rejoin bool) (*cluster.Dir, error) {
 	t.Helper()
-	d, err := cluster.OpenDir(path, name, rejoin)
+	d, err := cluster.OpenDir(path, cluster.DirOptions{Name: name, Rejoin: rejoin})
 	if err == nil {
 		t.Cleanup(func() { d.Close() })
 	}
@@ -29,7 +29,7 @@ func openDir(t *testing.T, path, name string, rejoin bool) (*cluster.Dir, error)
 // makeDir opens or makes the data directory of a stopped node, and lets edit change its identity.
 func makeDir(t testing.TB, path, name string, edit func(*cluster.Identity)) cluster.Identity {
 	t.Helper()
-	d, err := cluster.OpenDir(path, name, false)
+	d, err := cluster.OpenDir(path, cluster.DirOptions{Name: name})
 	expect.NoError(t, err)
 	id := d.Identity()
 	edit(&id)
@@ -92,7 +92,7 @@ func TestIdentityDamageIsNoticed(t *testing.T) {
 	file := filepath.Join(one.path, cluster.IdentityFile)
 	read := func(text []byte) (cluster.Identity, error) {
 		expect.NoError(t, os.Remove(file), os.WriteFile(file, text, 0o600))
-		d, err := cluster.OpenDir(one.path, "", true) // the directory knows its name
+		d, err := cluster.OpenDir(one.path, cluster.DirOptions{Rejoin: true}) // the directory knows its name
 		if err != nil {
 			return cluster.Identity{}, err
 		}

@@ -55,7 +55,7 @@ func FoundAlone(path, name, address string) (first *raft.Log, err error) {
 	if err := transport.CheckAddress("cluster.advertise_address", address); err != nil {
 		return nil, err
 	}
-	dir, err := OpenDir(path, name, false)
+	dir, err := OpenDir(path, DirOptions{Name: name})
 	if err != nil {
 		return nil, err
 	}

@@ -17,7 +17,7 @@ import (
 
 func (n *node) recover(edit ...func(*cluster.RecoverOptions)) error {
 	n.rig.t.Helper()
-	dir, err := cluster.OpenDir(n.path, n.name, false)
+	dir, err := cluster.OpenDir(n.path, cluster.DirOptions{Name: n.name})
 	expect.NoError(n.rig.t, err)
 	defer dir.Close()
 	opts := cluster.RecoverOptions{AdvertiseAddress: n.address, Logger: n.rig.logger}

@@ -109,6 +109,7 @@ type node struct {
 	address string
 	join    []string
 	rejoin  bool
+	witness bool
 
 	path    string
 	log     *memoryLog
@@ -177,7 +178,7 @@ func (n *node) options() cluster.Options {
 func hasRoom([]*raft.Log) error { return nil }
 
 func (n *node) open() (err error) {
-	if n.dir, err = cluster.OpenDir(n.path, n.name, n.rejoin); err != nil {
+	if n.dir, err = cluster.OpenDir(n.path, cluster.DirOptions{Name: n.name, Rejoin: n.rejoin, Witness: n.witness}); err != nil {
 		return err
 	}
 	if n.Node, err = cluster.Open(n.rig.t.Context(), n.options()); err != nil {

@@ -26,7 +26,7 @@ func oldDir(t *testing.T) (*conversion, *cluster.Dir) {
 	path := t.TempDir()
 	unpack := exec.Command("tar", "--no-same-owner", "-xzf", "../../../../test/upgrade/testdata/79c27bd.tar.gz", "-C", path)
 	expect.NoError(t, unpack.Run())
-	dir := expect.Value(cluster.OpenDir(path, "", false))
+	dir := expect.Value(cluster.OpenDir(path, cluster.DirOptions{}))
 	t.Cleanup(func() { dir.Close() })
 	return &conversion{options, path, filepath.Join(path, stagingDir), dir.Identity()}, dir
 }
