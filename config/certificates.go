@@ -36,8 +36,8 @@ func (c *Config) Certificates() (list []Certificate) {
 	add("cluster", "cluster.tls.cert_file", c.Cluster.TLS.CertFile)
 	add("cluster_ca", "cluster.tls.ca_file", c.Cluster.TLS.CAFile)
 	add("web", "web.config_file", webCertificate(c.Web.ConfigFile))
-	for i := range c.RemoteWrite {
-		add("destination/"+c.RemoteWrite[i].Name, destinationKey(i, "tls_config.cert_file"), c.RemoteWrite[i].HTTP.TLSConfig.CertFile)
+	for i, r := range c.WithoutUnusedCredentials().RemoteWrite {
+		add("destination/"+r.Name, destinationKey(i, "tls_config.cert_file"), r.HTTP.TLSConfig.CertFile)
 	}
 	return list
 }
@@ -54,9 +54,9 @@ func (c *Config) CertificateFaults(now time.Time) (list []CertificateFault) {
 	if err := c.Cluster.TLS.findFault(now); err != nil {
 		list = append(list, CertificateFault{Certificate{Usage: "cluster"}, err})
 	}
-	for i := range c.RemoteWrite {
-		if _, err := promconfig.NewTLSConfig(&c.RemoteWrite[i].HTTP.TLSConfig); err != nil {
-			list = append(list, CertificateFault{Certificate{Usage: "destination/" + c.RemoteWrite[i].Name}, err})
+	for _, r := range c.WithoutUnusedCredentials().RemoteWrite {
+		if _, err := promconfig.NewTLSConfig(&r.HTTP.TLSConfig); err != nil {
+			list = append(list, CertificateFault{Certificate{Usage: "destination/" + r.Name}, err})
 		}
 	}
 	return list

@@ -57,7 +57,7 @@ func (c *Config) Check(now time.Time) ([]Warning, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	return c.check(slices.Concat(checks, doubts), now)
+	return c.WithoutUnusedCredentials().check(slices.Concat(checks, doubts), now)
 }
 
 // CheckReload validates the configuration, and looks at the files and URLs of its destinations. Unlike Check, it does not look at the
@@ -70,7 +70,7 @@ func (c *Config) CheckReload() error {
 	if err := c.Validate(); err != nil {
 		return err
 	}
-	reloaded := *c
+	reloaded := *c.WithoutUnusedCredentials()
 	reloaded.Cluster.TLS, reloaded.Web.ConfigFile = TLS{}, ""
 	_, err := reloaded.check([]func(*checker){checkFilesExist, checkDestinationCertificates, checkDestinationURLs}, time.Time{})
 	return err

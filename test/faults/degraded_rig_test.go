@@ -36,15 +36,19 @@ func newDegradedRig(t *testing.T, storageFlags ...string) *degradedRig {
 	harness.OnlyForRelease(t)
 	r := &degradedRig{rig: newRig(t, "n1", "n2", "n3", "n4")}
 	r.n1, r.n2, r.n3, r.spare = r.Nodes[0], r.Nodes[1], r.Nodes[2], r.Nodes[3]
-	r.real = &realServer{t: t, name: "lts", space: r.wire.Space("lts"), home: t.TempDir()}
-	r.real.write("prometheus.yml", "{}")
-	r.real.start(append(storageFlags, "--web.enable-remote-write-receiver")...)
-	r.SetDestinations(r.Storage.Destination(), r.realDestination())
+	r.addRealStorage(t, storageFlags...)
 	// These tests decide who leads, so a busy machine must not cause elections.
 	r.Set("sources", "failover_timeout", "10m").Set("cluster", "election_timeout", "3s")
 	r.Cluster = harness.ClusterOf(t, r.n1, r.n2, r.n3)
 	r.CountedMayMiss = false
 	return r
+}
+
+func (r *degradedRig) addRealStorage(t *testing.T, flags ...string) {
+	r.real = &realServer{t: t, name: "lts", space: r.wire.Space("lts"), home: t.TempDir()}
+	r.real.write("prometheus.yml", "{}")
+	r.real.start(append(flags, "--web.enable-remote-write-receiver")...)
+	r.SetDestinations(r.Storage.Destination(), r.realDestination())
 }
 
 func (r *degradedRig) realDestination() harness.Map {

@@ -94,6 +94,14 @@ func (d *Disk) Mend() {
 	expect.NoError(d.t, err, d.mount())
 }
 
+// CutPower loses all writes that were not synced, and mounts the disk again. No process may use the disk.
+func (d *Disk) CutPower() {
+	d.t.Helper()
+	const shutdown, withoutFlush = 0x8004587d, 2 // the same ioctl in ext4 and XFS
+	dir := expect.Value(os.Open(d.Dir))
+	expect.NoError(d.t, unix.IoctlSetPointerInt(int(dir.Fd()), shutdown, withoutFlush), dir.Close(), d.unmount(), d.mount())
+}
+
 // unmount waits until no loop device uses the image any more. Other programs, such as udev, may keep the device open for a moment, and the
 // next mount would then find old data.
 func (d *Disk) unmount() error {

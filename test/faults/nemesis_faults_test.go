@@ -123,6 +123,9 @@ func (n *nemesis) replaceNode(beforeWipe func(*harness.Node)) {
 func (n *nemesis) leaveAndRejoin() {
 	n.waitAllVote()
 	v := n.randomVictim()
+	if n.profile.witness {
+		v = n.Node("n3") // a full node may not leave
+	}
 	if n.hasLastCopies(v) {
 		return
 	}

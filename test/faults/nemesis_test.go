@@ -3,6 +3,7 @@ package faults
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -27,6 +28,8 @@ type profile struct {
 	switchovers bool
 	// degrades replaces the usual faults with nodes that respond but work badly, and an operator who relies on ok-to-stop.
 	degrades bool
+	// witness makes n3 a witness, and lets a backlog grow throughout the round, so that it deletes undelivered entries.
+	witness bool
 }
 
 var profiles = []profile{
@@ -34,6 +37,7 @@ var profiles = []profile{
 	{name: "both buffers lost", failover: "2s", switchovers: true},
 	{name: "no switchover", failover: "10m"},
 	{name: "degraded nodes", failover: "10m", degrades: true},
+	{name: "witness", failover: "2s", oneLoss: true, switchovers: true, witness: true},
 }
 
 // No acknowledged sample is lost, and all commands and switchovers fit together, while faults strike at random, one to three at a time.
@@ -72,9 +76,17 @@ func runNemesisRound(t *testing.T, length time.Duration, p profile) {
 		n.prepareDegradation()
 		strike = n.degradeAndOperate
 	}
+	check := func() {}
+	if p.witness {
+		check = n.prepareWitness()
+	}
 	r.Set("sources", "failover_timeout", p.failover).Set("sources", "preempt_after", "1s")
 	r.Set("standby", "margin", margin.String()).Set("standby", "clock_skew_guard", guard.String()).Start()
 	n.startPair()
+	running := slices.Clone(r.Sources)
+	if p.witness {
+		n.addBallast()
+	}
 	n.operators = n.startOperators()
 	n.began = time.Now()
 	for time.Since(n.began) < length {
@@ -82,8 +94,9 @@ func runNemesisRound(t *testing.T, length time.Duration, p profile) {
 	}
 	n.mendAll()
 	n.operators.stop()
-	r.WaitAnswered(10, r.Sources...)
+	r.WaitAnswered(10, running...)
 	r.WaitReady().WaitVoters(len(r.Nodes))
+	check()
 	r.Finish()
 	n.checkRound(n.operators)
 }

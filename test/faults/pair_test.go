@@ -41,7 +41,7 @@ type realServer struct {
 	proxy   *harness.Process
 }
 
-func startRealPair(t *testing.T) *realPair {
+func startRealPair(t *testing.T, prepare ...func(nodes []*harness.Node)) *realPair {
 	t.Parallel()
 	p := &realPair{wire: NewWire(t, 1, "n1", "n2", "n3", "n4", "lts", "a", "b"), servers: map[string]*realServer{}}
 	storage := p.wire.Space("lts").AddressOf(prometheusPort)
@@ -53,6 +53,9 @@ func startRealPair(t *testing.T) *realPair {
 	var nodes []*harness.Node
 	for _, id := range []string{"n1", "n2", "n3", "n4"} {
 		nodes = append(nodes, newNode(t, p.wire.Space(id), harness.DestinationAt("lts", "http://"+storage+"/api/v1/write")))
+	}
+	for _, edit := range prepare {
+		edit(nodes[:3])
 	}
 	p.spare = nodes[3]
 	p.Cluster = harness.ClusterOf(t, nodes[:3]...).Start().WaitReady()

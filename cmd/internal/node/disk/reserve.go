@@ -3,12 +3,12 @@ package disk
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/fsm"
-	"github.com/highlander-io/highlander/wal"
 )
 
 // Reserve guards the last free space of the log. When the disk is full, the log still has the rest of its last segment
@@ -16,13 +16,19 @@ import (
 // delivery, which frees space, may be written there. All other entries wait until the disk has room.
 // cmd/server/DECISIONS.md explains why the reserve is enough.
 type Reserve struct {
-	log     *wal.WAL
+	log     Space
 	storage *Storage
 	segment int64 // size of a segment in bytes
 }
 
+// Space is the part of the log that a Reserve uses.
+type Space interface {
+	Room(entries []*raft.Log, leave int64) bool
+	Scarce(bytes int64) bool
+}
+
 // NewReserve returns the reserve of a log whose segments have segmentBytes.
-func NewReserve(log *wal.WAL, storage *Storage, segmentBytes int64) *Reserve {
+func NewReserve(log Space, storage *Storage, segmentBytes int64) *Reserve {
 	return &Reserve{log, storage, segmentBytes}
 }
 
@@ -73,8 +79,18 @@ func (r *Reserve) CheckLeader(entries []*raft.Log) error {
 
 // CheckFollower returns an error if this node follows and has no room for entries of the leader. That is rare: the leader rejects writes
 // before a node is full, unless that node is down or unusable.
+//
+// A witness keeps its reserve free of batches, because it may be the only node that can win the next election. When it
+// becomes full it also holds up the senders for a moment, or a burst would use up storage.min_free_bytes.
 func (r *Reserve) CheckFollower(entries []*raft.Log) error {
-	fits := r.log.Room(entries, 0)
+	var leave int64
+	if r.storage.options.Witness != nil && slices.ContainsFunc(entries, func(l *raft.Log) bool { return !mayUseReserve(l) }) {
+		if r.storage.State().awaitsNotice(time.Now()) {
+			return errAwaitingNotice
+		}
+		leave = r.segment / reserveShare
+	}
+	fits := r.log.Room(entries, leave)
 	r.storage.refusesEntries.Store(!fits)
 	if fits {
 		return nil

@@ -89,6 +89,5 @@ func (l *Observation) adviseOnMember(lost *cluster.NodeStatus) string {
 				m.Name, lost.Name, text.ShellWord(lost.Name))
 		}
 	}
-	return fmt.Sprintf("%s If %s is permanently gone: `highlander cluster remove %s`",
-		action, lost.Name, text.ShellWord(lost.Name))
+	return action + " " + l.adviseOnLoss(lost.Name, lost.Name)
 }

@@ -48,7 +48,7 @@ func findNodeBehind(l *Observation, report func(api.Problem)) {
 		}
 		p := api.Problem{
 			Subject: m.Name, Text: fmt.Sprintf("%s %s, and is not catching up", m.Name, state),
-			Detail: fmt.Sprintf("It is %s. %s", lag, count.describeSpare()),
+			Detail: fmt.Sprintf("It is %s. %s", lag, count.describeSpare()) + l.describeStandIns(m.Name),
 			Action: fmt.Sprintf("Check the disk of %s, and the speed, packet loss and MTU of its link to %s.", m.Name, l.Self),
 		}
 		if !m.Health().HasRoom {

@@ -1,0 +1,33 @@
+package standby
+
+import (
+	"errors"
+	"time"
+)
+
+// refusalMemory is for how long after a refused copy a witness counts as full. Each drop command makes a little room,
+// so single copies still succeed.
+const refusalMemory = 30 * time.Second
+
+var errWitnessFull = errors.New("the witness has no room")
+
+// exceedsWitnessLimit reports whether this node is a witness that need not store a copy of this size. The caller holds
+// b.mu.
+func (b *Buffer) exceedsWitnessLimit(bytes int) bool {
+	return b.deps.StandsIn != nil && !b.deps.StandsIn() && b.index.used+b.index.spaceForBody(bytes) > b.index.max
+}
+
+func (b *Buffer) recordRefusal() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.deps.StandsIn() {
+		b.refused = time.Now()
+	}
+}
+
+// LacksCopyRoom reports whether this node is a witness that stands in for a full node, and has recently refused a copy.
+func (b *Buffer) LacksCopyRoom() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return time.Since(b.refused) < refusalMemory && b.deps.StandsIn()
+}
