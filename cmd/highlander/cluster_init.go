@@ -16,6 +16,8 @@ import (
 	"github.com/highlander-io/highlander/config"
 )
 
+const witnessFlag = "witness"
+
 func initCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name: "init", ArgsUsage: "NAME=HOST...", Usage: "write a folder for each node, with its configuration and certificates",
@@ -26,6 +28,7 @@ func initCommand(p *program) *cli.Command {
 			"    highlander cluster init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --remote-write.url http://lts.example/api/v1/write",
 		Flags: []cli.Flag{
 			&cli.StringSliceFlag{Name: remoteWriteURL, Usage: "`URL` a destination; repeatable; named lts, lts-2, …"},
+			&cli.StringSliceFlag{Name: witnessFlag, Usage: "`NAME` a small node that votes, but keeps no backlog; repeatable"},
 			&cli.StringFlag{Name: "dir", Value: ".", Usage: "`DIR` where to write the folders and the CA"},
 		},
 		Action: p.action(initCluster),
@@ -46,6 +49,9 @@ func initCluster(c *invocation) error {
 	}
 	urls := c.StringSlice(remoteWriteURL)
 	if err := errors.Join(plan.AddNodes(c.Args().Slice()), plan.SetDestinations(remoteWriteURL, urls)); err != nil {
+		return usageErrorf(c.Context, "%s", err)
+	}
+	if err := plan.SetWitnesses(witnessFlag, c.StringSlice(witnessFlag)); err != nil {
 		return usageErrorf(c.Context, "%s", err)
 	}
 	if len(plan.Added) == 0 {

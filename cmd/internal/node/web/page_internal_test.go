@@ -136,3 +136,13 @@ func TestManySilentGroupsDoNotHideTheLargeOne(t *testing.T) {
 	expect.Equal(t, "the large group is first", strings.Contains(rows[0], `"name">large<`), true)
 	expect.Equal(t, "a silent group is marked", strings.Contains(rows[1], `"warning">! </span>site0<`), true)
 }
+
+func TestPageShowsWitnesses(t *testing.T) {
+	for want, witness := range map[string]api.MemberStatus{
+		">witness<":       {ID: "n3", UUID: "3", Witness: true, Voter: true, Reachable: true},
+		">witness, down<": {ID: "n3", UUID: "3", Witness: true, Voter: true},
+	} {
+		document := api.Document{Cluster: api.ClusterStatus{Leader: "n1", Nodes: []api.MemberStatus{witness}}}
+		expect.Equal(t, want+" in the diagram and the table", strings.Count(renderPage(t, document, false), want), 2)
+	}
+}

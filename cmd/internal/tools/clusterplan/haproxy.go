@@ -65,19 +65,18 @@ func PrepareHAProxy(plan *Plan) (HAProxy, error) {
 	nodes := slices.Concat(plan.Existing, plan.Added)
 	port := findUnusedPort(nodes, defaultHAProxyPort)
 	proxy := HAProxy{listen: loopbackAddress(port), Path: filepath.Join(plan.Dir, HAProxyFile)}
-	var servers strings.Builder
-	for _, n := range nodes {
-		for _, line := range n.haproxyServers(true) {
-			servers.WriteString("\t" + line + "\n")
-		}
+	full, witnesses := splitByRole(nodes)
+	witnessLines := ""
+	if len(witnesses) > 0 {
+		witnessLines = "\t# A witness never leads, so it is only in this backend.\n" + serverLines(witnesses)
 	}
 	resolvers := ""
 	if slices.ContainsFunc(nodes, Node.hasDNSName) {
 		resolvers = resolversComment + resolversSection + "\n"
 	}
 	proxy.Content = []byte(strings.NewReplacer(
-		"{{resolvers}}\n", resolvers,
-		"{{listen}}", proxy.listen, "{{stats}}", loopbackAddress(findUnusedPort(nodes, port+1)), "{{servers}}\n", servers.String(),
+		"{{resolvers}}\n", resolvers, "{{witnesses}}\n", witnessLines,
+		"{{listen}}", proxy.listen, "{{stats}}", loopbackAddress(findUnusedPort(nodes, port+1)), "{{servers}}\n", serverLines(full),
 	).Replace(haproxyTemplate))
 
 	existing, err := os.ReadFile(proxy.Path)
@@ -92,6 +91,16 @@ func PrepareHAProxy(plan *Plan) (HAProxy, error) {
 		return proxy, errors.New(proxy.Path + " exists, and is not for these nodes; move it away, or use --dir; nothing was changed")
 	}
 	return proxy, nil
+}
+
+func serverLines(nodes []Node) string {
+	var lines strings.Builder
+	for _, n := range nodes {
+		for _, line := range n.haproxyServers(true) {
+			lines.WriteString("\t" + line + "\n")
+		}
+	}
+	return lines.String()
 }
 
 // haproxyServers returns the node's lines in a backend of the HAProxy configuration. They point to the node's web port.

@@ -35,8 +35,9 @@ const (
 type Plan struct {
 	Dir             string
 	Existing, Added []Node
-	joined          []string  // the addresses in cluster.join of the existing nodes
-	template        yaml.Node // an existing node's file; new nodes copy all but its node-specific keys
+	joined          []string // the addresses in cluster.join of the existing nodes
+	model           Node     // the existing node whose file is the template
+	template        []byte   // new nodes copy all but its node-specific keys
 	destinations    []config.RemoteWrite
 	files           map[string]string // the paths that the template refers to, by key
 }
@@ -46,6 +47,8 @@ type Node struct {
 	Name    string
 	address string // of the cluster port, as the other nodes dial it
 	web     string // address of the web port, as clients dial it
+
+	isWitness bool
 }
 
 // Host returns the DNS name or IP address at which the other nodes reach the node.
@@ -62,7 +65,8 @@ func (n Node) isLocal() bool {
 
 // Read reads the folders that earlier runs of `cluster init` have written to dir. Such a folder has the name of its
 // node, a configuration file and a certificate. The plan lists these nodes as existing, and has all their cluster.join
-// addresses in joined. The first node's file becomes the template for new nodes, and supplies the destinations.
+// addresses in joined. The file of the first full node, or else of a witness, becomes the template for new nodes, and
+// supplies the destinations.
 func Read(dir string) (*Plan, error) {
 	plan := &Plan{Dir: dir}
 	entries, err := os.ReadDir(dir)
@@ -80,17 +84,17 @@ func Read(dir string) (*Plan, error) {
 			return nil, err
 		}
 		cfg, _, err := config.Parse(content)
-		if err == nil && len(plan.Existing) == 0 {
-			plan.destinations, err = cfg.RemoteWrite, yaml.Unmarshal(content, &plan.template)
-			plan.files = cfg.Files()
-		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", file, err)
 		}
 		address := cmp.Or(cfg.Cluster.AdvertiseAddress, cfg.Cluster.BindAddress)
-		n := Node{name, address, cfg.Web.ListenAddress}
+		n := Node{name, address, cfg.Web.ListenAddress, cfg.Node.Witness}
 		if host, port, _ := net.SplitHostPort(n.web); host == "" || net.ParseIP(host).IsUnspecified() {
 			n.web = net.JoinHostPort(n.Host(), port)
+		}
+		if len(plan.Existing) == 0 || plan.model.isWitness && !n.isWitness {
+			plan.model, plan.template = n, content
+			plan.destinations, plan.files = cfg.RemoteWrite, cfg.Files()
 		}
 		plan.Existing = append(plan.Existing, n)
 		plan.joined = append(plan.joined, cfg.Cluster.Join...)
@@ -207,7 +211,7 @@ func (p *Plan) SetDestinations(flag string, urls []string) error {
 	isSame := func(a, b config.RemoteWrite) bool { return a.URL == b.URL }
 	if len(urls) > 0 && !slices.EqualFunc(cfg.RemoteWrite, p.destinations, isSame) {
 		return fmt.Errorf("--%s: node %s has other destinations; omit the flag to give new nodes the same ones",
-			flag, p.Existing[0].Name)
+			flag, p.model.Name)
 	}
 	return nil
 }
@@ -255,8 +259,12 @@ func (p *Plan) ConfigurationOf(n Node) ([]byte, error) {
 		Kind:        yaml.MappingNode,
 		HeadComment: `"highlander config default" prints all keys. Give every node the same destinations and sources.`,
 	}
-	if len(p.template.Content) > 0 {
-		root = p.template.Content[0]
+	var template yaml.Node
+	if err := yaml.Unmarshal(p.template, &template); err != nil {
+		return nil, fmt.Errorf("configuration of %s: %w", p.model.Name, err)
+	}
+	if len(template.Content) > 0 {
+		root = template.Content[0]
 	}
 	for _, setting := range [][2]string{
 		{"node.id", n.Name}, {"storage.path", data}, {"web.listen_address", web},
@@ -265,9 +273,9 @@ func (p *Plan) ConfigurationOf(n Node) ([]byte, error) {
 	} {
 		findOrAddKey(root, setting[0]).SetString(setting[1])
 	}
-	var err error
+	err := p.setRole(root, n)
 	if join := p.addresses(); len(join) > 1 { // a single node starts its cluster only without cluster.join
-		err = findOrAddKey(root, "cluster.join").Encode(join)
+		err = errors.Join(err, findOrAddKey(root, "cluster.join").Encode(join))
 	}
 	if len(p.Existing) == 0 {
 		list := []map[string]string{}

@@ -17,12 +17,15 @@ type nextSteps struct {
 	out   io.Writer
 	plan  *Plan
 	proxy HAProxy
+
+	full, witnesses []Node // the added nodes
 }
 
 // PrintNextSteps lists the files that `cluster init` has written, and explains how to start the new nodes. For a new
 // cluster it then shows two ways to connect Prometheus, and for an existing cluster what must be updated.
 func PrintNextSteps(out io.Writer, plan *Plan, proxy HAProxy) {
 	s := nextSteps{out: out, plan: plan, proxy: proxy}
+	s.full, s.witnesses = splitByRole(plan.Added)
 	var written []string
 	for _, n := range s.plan.Added {
 		written = append(written, s.pathOf(n.Name)+"/")
@@ -32,6 +35,9 @@ func PrintNextSteps(out io.Writer, plan *Plan, proxy HAProxy) {
 	}
 	fmt.Fprintf(s.out, "Wrote %s. Keep this directory to add nodes later. Do not copy %s to any node.\n",
 		text.List(written), s.pathOf("ca.key"))
+	for _, n := range s.witnesses {
+		fmt.Fprintf(s.out, "%s is a witness. It never delivers, so it needs no credentials for the storage.\n", n.Name)
+	}
 	s.printOtherFiles()
 	if s.isLocal() {
 		s.printLocalStart()
@@ -58,7 +64,8 @@ func (s nextSteps) pathOf(parts ...string) string {
 func (s nextSteps) printOtherFiles() {
 	var lines []string
 	for key, path := range s.plan.files {
-		if !strings.HasPrefix(key, "cluster.tls.") {
+		isForDelivery := strings.HasPrefix(key, "remote_write") || strings.HasPrefix(key, "verify.")
+		if !strings.HasPrefix(key, "cluster.tls.") && (len(s.full) > 0 || !isForDelivery) {
 			lines = append(lines, fmt.Sprintf("    %s (%s)\n", text.Printable(path), key))
 		}
 	}
@@ -67,7 +74,7 @@ func (s nextSteps) printOtherFiles() {
 	}
 	slices.Sort(lines)
 	fmt.Fprintf(s.out, "\nEach new node also needs these files, and any files that they refer to. Copy them from %s.\n"+
-		"Relative paths start at the node's %s:\n%s", s.plan.Existing[0].Name, NodeFile, strings.Join(lines, ""))
+		"Relative paths start at the node's %s:\n%s", s.plan.model.Name, NodeFile, strings.Join(lines, ""))
 }
 
 func (s nextSteps) printLocalStart() {
@@ -83,7 +90,7 @@ func (s nextSteps) printStart() {
 	fmt.Fprintln(s.out, "\nCopy the files to each machine:")
 	for _, n := range s.plan.Added {
 		files := s.pathOf(n.Name)
-		if len(s.plan.Existing) == 0 {
+		if len(s.plan.Existing) == 0 && !n.isWitness {
 			files += " " + s.pathOf(HAProxyFile)
 		}
 		fmt.Fprintf(s.out, "  scp -r %s %s\n", files, text.ShellWord(net.JoinHostPort(n.Host(), "")))
@@ -115,8 +122,13 @@ func (s nextSteps) printHAProxy() {
 // printPaths prints the alternative to HAProxy: a remote_write entry for each node. highlander_path tells the entries
 // of one server apart, so a single node needs none.
 func (s nextSteps) printPaths() {
-	fmt.Fprintln(s.out, "\nOr, without HAProxy, let each server write to every node. See docs/clusters.md for the cost.\n  remote_write:")
-	for _, n := range s.plan.Added {
+	target := "node"
+	if len(s.witnesses) > 0 {
+		target = "full node"
+	}
+	fmt.Fprintf(s.out, "\nOr, without HAProxy, let each server write to every %s. See docs/clusters.md for the cost.\n"+
+		"  remote_write:\n", target)
+	for _, n := range s.full {
 		path := "&highlander_path=" + n.Name
 		if len(s.plan.Added) == 1 {
 			path = ""
@@ -135,11 +147,8 @@ func (s nextSteps) printChanges() {
 		"  join: [%s]\n", strings.Join(join, ", "))
 	fmt.Fprintln(s.out, "That list comes from the folders here. Check it against `highlander cluster status`, and delete removed nodes\n"+
 		"from it, also in the new files.")
-	fmt.Fprintf(s.out, "\nIf your servers write through HAProxy, add this to all three backends in %s/%s\n"+
-		"on their machines, and delete the lines of removed nodes:\n", haproxyDir, HAProxyFile)
-	for _, n := range s.plan.Added {
-		fmt.Fprintf(s.out, "    %s\n", strings.Join(n.haproxyServers(s.proxy.allowsDNSLines), "\n    "))
-	}
+	s.printServerLines("all three backends", s.full)
+	s.printServerLines(`only the backend "nodes"`, s.witnesses)
 	if s.proxy.allowsDNSLines && !s.proxy.hasResolvers && slices.ContainsFunc(s.plan.Added, Node.hasDNSName) {
 		fmt.Fprintln(s.out, "Add this section at the end of that file, unless it already has one:")
 		for line := range strings.Lines(resolversSection) {
@@ -147,9 +156,24 @@ func (s nextSteps) printChanges() {
 		}
 	}
 	fmt.Fprintln(s.out, "Then reload it:\n  sudo systemctl reload highlander-haproxy")
+	if len(s.full) == 0 {
+		return
+	}
 	fmt.Fprintln(s.out, "\nIf your servers have paths, add this to each, with its own group, source and write_relabel_configs:")
-	for _, n := range s.plan.Added {
+	for _, n := range s.full {
 		fmt.Fprintf(s.out, "    - url: %s&highlander_path=%s\n", writeURL(n.web, "GROUP", "SOURCE"), n.Name)
+	}
+}
+
+// printServerLines prints the lines that the nodes need in some backends of an existing HAProxy configuration.
+func (s nextSteps) printServerLines(backends string, nodes []Node) {
+	if len(nodes) == 0 {
+		return
+	}
+	fmt.Fprintf(s.out, "\nIf your servers write through HAProxy, add this to %s in %s/%s\n"+
+		"on their machines, and delete the lines of removed nodes:\n", backends, haproxyDir, HAProxyFile)
+	for _, n := range nodes {
+		fmt.Fprintf(s.out, "    %s\n", strings.Join(n.haproxyServers(s.proxy.allowsDNSLines), "\n    "))
 	}
 }
 
