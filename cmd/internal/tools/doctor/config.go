@@ -37,9 +37,15 @@ func (d *doctor) checkConfig() {
 }
 
 // addFlagsOfNode adds the settings that the running node gets from flags, and that a file often omits: its own address,
-// its web configuration and some destinations.
+// its role, its web configuration and some destinations.
 func (d *doctor) addFlagsOfNode(running *config.Config) {
 	d.config.Cluster.AdvertiseAddress = cmp.Or(d.config.Cluster.AdvertiseAddress, running.Cluster.AdvertiseAddress)
+	if running.Node.Witness {
+		d.config.Node.Witness = true
+		if len(d.config.Cluster.Join) == 0 { // a witness is invalid without it
+			d.config.Cluster.Join = running.Cluster.Join
+		}
+	}
 	if filepath.IsAbs(running.Web.ConfigFile) { // a relative path depends on the node's working directory
 		d.config.Web.ConfigFile = cmp.Or(d.config.Web.ConfigFile, running.Web.ConfigFile)
 	}
