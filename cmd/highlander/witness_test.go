@@ -58,6 +58,8 @@ func TestAddedNodesGetTheirOwnRole(t *testing.T) {
 	d, e := configOfNode(t, "d"), configOfNode(t, "e")
 	expect.Equal(t, "witnesses", [2]bool{d.Node.Witness, e.Node.Witness}, [2]bool{true, false})
 	expect.Equal(t, "limits", [2]config.Bytes{d.Storage.MaxBytes, e.Storage.MaxBytes}, [2]config.Bytes{0, 500 << 30})
+	logins := [2]bool{d.RemoteWrite[0].HTTP.BasicAuth != nil, e.RemoteWrite[0].HTTP.BasicAuth != nil}
+	expect.Equal(t, "credentials", logins, [2]bool{false, true})
 
 	expect.NoError(t, os.RemoveAll("d"))
 	p.check(t, "cluster init d=10.0.0.4 --witness d", exitDone, "    server d 10.0.0.4:6745\n")

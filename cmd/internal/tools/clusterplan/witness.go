@@ -50,24 +50,34 @@ func namesOf(nodes []Node) (names []string) {
 	return names
 }
 
+// credentialKeys are the keys of a destination that can hold a secret, or name a file with one.
+var credentialKeys = []string{
+	"authorization", "basic_auth", "bearer_token", "bearer_token_file", "headers", "http_headers", "oauth2",
+	"proxy_connect_header", "sigv4", "tls_config", "verify",
+}
+
 // setRole writes the role of n into its configuration. A file that was copied from a node with the other role loses
-// its storage.max_bytes, which was chosen for a disk of a very different size.
+// its disk limits, which were chosen for a very different disk. A witness gets no credentials for the destinations.
 func (p *Plan) setRole(root *yaml.Node, n Node) error {
 	if len(p.Existing) > 0 && p.model.isWitness != n.isWitness {
-		deleteKey(findOrAddKey(root, "storage"), "max_bytes")
-		deleteKey(findOrAddKey(root, "node"), "witness")
+		deleteKeys(findOrAddKey(root, "storage"), "max_bytes", "min_free_bytes")
+		deleteKeys(findOrAddKey(root, "node"), "witness")
 	}
 	if !n.isWitness {
 		return nil
 	}
+	if len(p.Existing) > 0 && len(p.destinations) > 0 {
+		for _, destination := range findOrAddKey(root, "remote_write").Content {
+			deleteKeys(destination, credentialKeys...)
+		}
+	}
 	return findOrAddKey(root, "node.witness").Encode(true)
 }
 
-func deleteKey(mapping *yaml.Node, name string) {
-	for i := 0; i < len(mapping.Content); i += 2 {
-		if mapping.Content[i].Value == name {
+func deleteKeys(mapping *yaml.Node, names ...string) {
+	for i := len(mapping.Content) - 2; i >= 0; i -= 2 {
+		if slices.Contains(names, mapping.Content[i].Value) {
 			mapping.Content = slices.Delete(mapping.Content, i, i+2)
-			return
 		}
 	}
 }
