@@ -115,6 +115,20 @@ groups:
           summary: "no verify run for {{ $labels.destination }} has finished in twice the verify.every interval"
           description: "`highlander verify --destination {{ $labels.destination }}` on the leader shows why it fails."
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#verify-overdue
+      - alert: HighlanderWitnessFilling
+        # The comparison with the full nodes leaves out a max_backlog_bytes, which all nodes reach at about the same time.
+        expr: |
+          min by (cluster, namespace, job) (highlander_storage_time_to_full_seconds < 48 * 3600 and highlander_node_witness == 1)
+            < 0.9 * min by (cluster, namespace, job) (highlander_storage_time_to_full_seconds and highlander_node_witness == 0)
+          and on (cluster, namespace, job) highlander_cluster_node_reachable == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "a full node is down, and the witness has room for {{ $value | humanizeDuration }}"
+          description: >-
+            The witness stores the new backlog in place of that node. When it is full, writes are rejected. Start or replace the
+            node, or fix the destination.
+          runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#witness-filling
 
       # Conditions that highlander cannot report itself.
       - alert: HighlanderDown

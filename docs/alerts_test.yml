@@ -484,3 +484,28 @@ tests:
         eval_time: 25m
         exp_samples:
           - {labels: '{alertname="HighlanderGroupSilent"}', value: 2}
+
+  - name: "a witness fills while a full node is down; not for a max_backlog_bytes, and not without a witness"
+    interval: 1m
+    input_series:
+      - {series: 'highlander_node_witness{job="highlander",instance="n1"}', values: '0x60'}
+      - {series: 'highlander_node_witness{job="highlander",instance="n3"}', values: '1x60'}
+      - {series: 'highlander_storage_time_to_full_seconds{job="highlander",instance="n1"}', values: '900000x39 7210x20'}
+      - {series: 'highlander_storage_time_to_full_seconds{job="highlander",instance="n3"}', values: '7200x60'}
+      - {series: 'highlander_cluster_node_reachable{job="highlander",instance="n1",node="n2"}', values: '1x19 0x40'}
+      - {series: 'highlander_storage_time_to_full_seconds{job="highlander-2",instance="n1"}', values: '900000x60'}
+      - {series: 'highlander_storage_time_to_full_seconds{job="highlander-2",instance="n3"}', values: '7200x60'}
+      - {series: 'highlander_cluster_node_reachable{job="highlander-2",instance="n1",node="n2"}', values: '0x60'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: HighlanderWitnessFilling}
+      - eval_time: 30m
+        alertname: HighlanderWitnessFilling
+        exp_alerts:
+          - exp_labels: {job: highlander, severity: warning}
+            exp_annotations:
+              summary: "a full node is down, and the witness has room for 2h 0m 0s"
+              description: >-
+                The witness stores the new backlog in place of that node. When it is full, writes are rejected. Start or replace the
+                node, or fix the destination.
+              runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#witness-filling
+      - {eval_time: 50m, alertname: HighlanderWitnessFilling}

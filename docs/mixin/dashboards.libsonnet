@@ -117,6 +117,9 @@ local rateByReason(labels, metric) = once(
 // orZero is 0 where a node responds and expr has no result, as before the first write.
 local orZero(expr) = '%s or 0 * max(highlander_build_info{$S})' % expr;
 
+// witnesses selects the nodes that are witnesses.
+local witnesses = 'highlander_node_witness{$S} == 1';
+
 // never stands for +Inf seconds, which a value mapping cannot name.
 local never = 1e9;
 
@@ -150,6 +153,7 @@ local never = 1e9;
              [q('sum(%s)' % once('kind, severity', 'highlander_problem{$S}'))],
              steps=[{ color: 'green', value: null }, { color: 'orange', value: 1 }]),
         stat('Samples waiting', [q(orZero('sum(%s)' % once('destination', 'highlander_destination_backlog_samples{$S}')))]),
+        // The log of a witness grows only while a full node is down, so only then can it be the minimum.
         stat('Disk full in',
              [q('clamp_max(min(highlander_storage_time_to_full_seconds{$S}), %d)' % never)],
              unit='s',
@@ -235,10 +239,14 @@ local never = 1e9;
                  [q('max by (node) (highlander_cluster_node_reachable{$S})', '{{node}}')],
                  [['0', 'down', 'red'], ['1', 'up', 'green']],
                  width=12),
-        timeline('Leader', [q('max by (instance) (highlander_raft_leader{$S})', '{{instance}}')], [['0', 'follower', 'text'], ['1', 'leader', 'blue']], width=12),
+        timeline('Leader',
+                 [q('max by (instance) (2 * (%s) or highlander_raft_leader{$S})' % witnesses, '{{instance}}')],
+                 [['0', 'follower', 'text'], ['1', 'leader', 'blue'], ['2', 'witness', 'purple']],
+                 width=12),
         graph('Log on disk', [
           q('max by (instance) (highlander_wal_bytes{$S})', '{{instance}}'),
-          q('min(highlander_storage_max_bytes{$S})', 'storage.max_bytes'),
+          q('min(highlander_storage_max_bytes{$S} unless %s)' % witnesses, 'storage.max_bytes'),
+          q('min(highlander_storage_max_bytes{$S} and %s)' % witnesses, 'storage.max_bytes of the witness'),
         ], unit='bytes'),
         graph('Free disk space', [q('min by (instance) (highlander_storage_free_bytes{$S})', '{{instance}}')], unit='bytes'),
         graph('Standby buffer', [q('max by (instance) (highlander_standby_buffer_bytes{$S})', '{{instance}}')], unit='bytes'),

@@ -146,12 +146,14 @@ func waitSeries(t *testing.T, server, query string, want int) {
 
 // No alert fires while nothing is wrong. The page about metrics and the dashboard match what a cluster shows. So that the cluster has every
 // metric, the test causes a switchover, a rejected series, refused series, an unexamined sample and samples that relabelling drops.
+// For the same reason, one node is a witness.
 func TestPagesMatchARunningCluster(t *testing.T) {
 	r := harness.NewRig(t, 3)
 	to := r.Storage.Destination()
 	to["write_relabel_configs"] = []any{harness.Map{"source_labels": []string{"series"}, "regex": "8", "action": "drop"}}
 	r.SetDestinations(to)
 	r.CreateCertificates()
+	r.Nodes[2].Set("node", "witness", true)
 	r.Start().Pair()
 	p := harness.StartPrometheus(t, harness.PrometheusOptions{
 		Name: "monitoring", Job: "highlander", Targets: r.WebAddresses(), Interval: "500ms", Rules: []string{repositoryPath("docs/alerts.yml")},

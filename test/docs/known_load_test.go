@@ -111,10 +111,16 @@ var panelValues = map[string][]result{
 
 	"Reachable nodes": {{`node="n2"`: 0}},
 	"Leader":          {byNode(1, 0, 0)},
-	"Log on disk":     {byNode(11, 12, 13), {``: 7000}},
+	"Log on disk":     {byNode(11, 12, 13), {``: 7000}, nil},
 	"Free disk space": {byNode(31, 32, 33)},
 	"Standby buffer":  {byNode(21, 22, 23)},
 	"Memory":          {byNode(41, 42, 43)},
+}
+
+// panelValuesWithWitness has the results that differ if n2 is a witness.
+var panelValuesWithWitness = map[string][]result{
+	"Leader":      {byNode(1, 0, 2)},
+	"Log on disk": {byNode(11, 12, 13), {``: 8000}, {``: 7000}},
 }
 
 // alertValues has the result of each alert's expression in one phase. Each series must also have the labels of our cluster, and
@@ -144,6 +150,7 @@ var alertValues = map[string]struct {
 	"HighlanderProblemRecurs":     {whileRunning, result{`kind="disk_short"`: 1, `kind="source_silent"`: 2}},
 	"HighlanderDestinationBehind": {whileRunning, result{`destination="old"`: 900}},
 	"HighlanderSampleRateJumped":  {whileRunning, result{`tenant="a",group="exploding"`: 1000}},
+	"HighlanderWitnessFilling":    {whileRunning, result{``: 3600}},
 	"HighlanderNodeRestarts":      {whileRunning, result{`instance="n2"`: 30}},
 	"HighlanderNodeBehind":        {whileRunning, result{`instance="n2"`: 50}},
 }

@@ -44,6 +44,11 @@ func (s scraped) labels() string {
 	return labels
 }
 
+// variables fills in the dashboard's variables for this cluster.
+func (s scraped) variables() *strings.Replacer {
+	return strings.NewReplacer("$job", s.job, "$namespace", s.namespace, "$cluster", s.cluster, "$__rate_interval", "4m")
+}
+
 // series adds the labels of a node to a series. In a namespace these are the labels of a PodMonitor's targets.
 func (s scraped) series(series string, node int) string {
 	labels := s.labels() + fmt.Sprintf(`instance="n%d",`, node)
@@ -93,6 +98,17 @@ func newTestOfKnownLoad(ours, neighbour scraped) *promtoolTest {
 		}
 	}
 	return p
+}
+
+// addWitness makes one node of a cluster a witness.
+func (p *promtoolTest) addWitness(cluster scraped, witness, lastMinute int) {
+	for node := range 3 {
+		value := "0"
+		if node == witness {
+			value = "1"
+		}
+		p.addSeries(cluster.series("highlander_node_witness{}", node), value, lastMinute)
+	}
 }
 
 // splitIntoShards replaces each series with the two that a storage has if two Prometheus shards scrape every node.
@@ -149,8 +165,7 @@ func TestPanelsUnderAKnownLoad(t *testing.T) {
 	for name, setup := range setups {
 		t.Run(name, func(t *testing.T) {
 			p := newTestOfKnownLoad(setup.ours, setup.neighbour)
-			variables := strings.NewReplacer("$job", setup.ours.job, "$namespace", setup.ours.namespace,
-				"$cluster", setup.ours.cluster, "$__rate_interval", "4m")
+			variables := setup.ours.variables()
 			for _, panel := range readPanels(t) {
 				want := panelValues[panel.Title]
 				expect.Equal(t, "results in panelValues for "+panel.Title, len(want), len(panel.Targets))
@@ -170,6 +185,25 @@ func TestPanelsUnderAKnownLoad(t *testing.T) {
 	}
 }
 
+// A witness is marked, and its limit is shown apart from that of the full nodes. Other panels stay the same.
+func TestPanelsWithAWitnessUnderAKnownLoad(t *testing.T) {
+	setup := setups["the Operator"]
+	p := newTestOfKnownLoad(setup.ours, setup.neighbour)
+	p.addWitness(setup.ours, 2, 30)
+	p.addWitness(setup.neighbour, 1, 60)
+	for _, panel := range readPanels(t) {
+		want, differs := panelValuesWithWitness[panel.Title]
+		if !differs {
+			want = panelValues[panel.Title]
+		}
+		for i, target := range panel.Targets {
+			p.addQuery(setup.ours.variables().Replace(target.Expr), whileRunning, "", want[i])
+		}
+	}
+	p.splitIntoShards()
+	p.run(t)
+}
+
 // Each alert has the true value, and the labels of the cluster that it is about.
 func TestAlertsUnderAKnownLoad(t *testing.T) {
 	for name, setup := range setups {
@@ -181,6 +215,8 @@ func TestAlertsUnderAKnownLoad(t *testing.T) {
 					promtoolSeries{setup.ours.series(exploding, node), "0+600x19 12000+60000x10 stale"},
 					promtoolSeries{setup.neighbour.series(exploding, node), "0+90000x60"})
 			}
+			p.addWitness(setup.ours, 1, 30)
+			p.addWitness(setup.neighbour, 1, 60)
 			for _, a := range readAlerts(t) {
 				want, known := alertValues[a.Alert]
 				expect.Equal(t, a.Alert+" is in alertValues", known, true)
