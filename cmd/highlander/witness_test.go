@@ -15,7 +15,7 @@ const withWitness = "cluster init a=10.0.0.1 b=10.0.0.2 c=10.0.0.3 --witness a -
 
 func configOfNode(t *testing.T, name string) config.Config {
 	t.Helper()
-	cfg, _, err := config.Load(name + "/highlander.yml")
+	cfg, _, err := config.Load(name + "/highlander.yml", nil)
 	expect.NoError(t, err)
 	return cfg
 }
