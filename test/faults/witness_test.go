@@ -26,6 +26,8 @@ func TestWitnessDoesNotLimitTheBacklog(t *testing.T) {
 	r.wire.Split("lts")
 	for _, n := range r.Nodes {
 		r.write(step)
+		// The witness needs two polls to learn that the previous outage is over, and has room for only four seconds.
+		r.n3.WaitMetric("highlander_wal_bytes", func(size float64) bool { return size <= witnessLimit/2 })
 		n.Kill()
 		r.write(witnessLimit / 8)
 		n.Start().WaitReady()
