@@ -10,9 +10,20 @@ import (
 const completeFlag = "--generate-bash-completion"
 
 // The completion scripts for bash and zsh ask the program which words may come next. urfave/cli makes the script for fish.
+// Senders choose the names of groups, so no script may expand a name, as `compgen -W` would.
 const (
 	bashCompletion = `_highlander() {
-  local cur="${COMP_WORDS[COMP_CWORD]}" words=("${COMP_WORDS[@]:0:COMP_CWORD}")
+  local cur name words
+  COMPREPLY=()
+  read -a words <<< "${COMP_LINE:0:COMP_POINT}." # COMP_WORDS is split at colons; the dot keeps an empty last word
+  cur="${words[${#words[@]}-1]%.}"
+  while IFS= read -r name; do
+    [[ "$name" == "$cur"* ]] || continue
+    printf -v name %q "${name#"${cur%"${cur##*[:=]}"}"}" # bash replaces only the text after the last : or =
+    COMPREPLY+=("$name")
+  done < <("${words[0]}" __names "${words[@]:1:${#words[@]}-2}" 2>/dev/null)
+  [[ ${#COMPREPLY[@]} == 0 ]] || return 0
+  cur="${COMP_WORDS[COMP_CWORD]}" words=("${COMP_WORDS[@]:0:COMP_CWORD}")
   case "$cur" in --) words+=(-) ;; -*) words+=("$cur") ;; esac
   COMPREPLY=($(compgen -W "$("${words[@]}" --generate-bash-completion 2>/dev/null)" -- "$cur"))
 }
@@ -21,11 +32,20 @@ complete -o bashdefault -o default -F _highlander highlander
 	zshCompletion = `#compdef highlander
 _highlander() {
   local -a asked=("${(@)words[1,CURRENT-1]}") found
+  found=(${(f)"$("${asked[1]}" __names "${(@Q)asked[2,-1]}" 2>/dev/null)"})
+  compadd -a found && return
   case "${words[CURRENT]}" in --) asked+=(-) ;; -*) asked+=("${words[CURRENT]}") ;; esac
   found=("${(@f)$("${asked[@]}" --generate-bash-completion 2>/dev/null)}")
   if [[ -n "$found" ]]; then _describe highlander found; else _files; fi
 }
 if [[ "${funcstack[1]}" == _highlander ]]; then _highlander; else compdef _highlander highlander; fi
+`
+	fishNames = `function __fish_highlander_names
+    set -l words (commandline -opc)
+    $words[1] __names $words[2..-1] 2>/dev/null
+end
+complete -c highlander -a '(__fish_highlander_names)'
+complete -c highlander -l destination -l group -x -a '(__fish_highlander_names)'
 `
 )
 
@@ -44,6 +64,7 @@ func completionCommand(p *program) *cli.Command {
 				text = zshCompletion
 			case "fish":
 				text, err = c.App.ToFishCompletion()
+				text += fishNames
 			default:
 				return usageErrorf(c.Context, "SHELL: expected bash, zsh or fish, got %q", shell)
 			}

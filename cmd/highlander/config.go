@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
@@ -19,7 +20,7 @@ func configCommand(p *program) *cli.Command {
 			{Name: "check", ArgsUsage: "FILE", Usage: "validate a configuration file",
 				Description: "FILE may also be an unchanged remote_write section of a Prometheus configuration. The files that it names are\n" +
 					"read as well. To test the network too, run \"highlander doctor\".",
-				Flags: []cli.Flag{expandEnvFlag("")}, Action: p.action(checkConfigFile)},
+				Flags: []cli.Flag{expandEnvFlag(""), outputFlag()}, Action: p.action(checkConfigFile)},
 			{Name: "show", Usage: "show the configuration that a node uses, with secrets hidden",
 				Description: "Run this command on the node: the web port does not serve the configuration, so there is no --url.",
 				Flags:       adminFlags(), Action: p.action(showConfig)},
@@ -57,29 +58,61 @@ func (c *invocation) loadConfig(file string, expand bool) (config.Config, []conf
 	return cfg, warnings, err
 }
 
+// configCheck is the result of `config check` as JSON.
+type configCheck struct {
+	File     string   `json:"file"`
+	Valid    bool     `json:"valid"`
+	Summary  string   `json:"summary,omitempty"`
+	Errors   []string `json:"errors"`
+	Warnings []string `json:"warnings"`
+}
+
 func checkConfigFile(c *invocation) error {
 	file := c.Args().First()
+	summary, warnings, invalid := c.validateConfig(file)
+	if errors.As(invalid, new(*usageError)) {
+		return invalid
+	}
+	result := configCheck{File: file, Valid: invalid == nil, Summary: summary, Errors: []string{}, Warnings: []string{}}
+	for _, w := range warnings {
+		result.Warnings = append(result.Warnings, w.String())
+	}
+	if invalid != nil {
+		result.Errors = strings.Split(invalid.Error(), "\n")
+	}
+	err := c.out.print(result, func() {
+		for _, w := range result.Warnings {
+			fmt.Fprintf(c.errOut, "warning: %s\n", w)
+		}
+		if result.Valid {
+			fmt.Fprintf(c.out, "%s is valid: %s\n", file, summary)
+		}
+	})
+	if err == nil && invalid != nil && c.out.json {
+		return errPrinted
+	}
+	return errors.Join(invalid, err)
+}
+
+// validateConfig checks a configuration file and the files that it names. Only a valid file has a summary.
+func (c *invocation) validateConfig(file string) (summary string, _ []config.Warning, _ error) {
 	cfg, warnings, err := c.loadConfig(file, false)
 	if err != nil {
-		return err
+		return "", nil, err
 	}
 	more, err := cfg.Check(c.now())
 	warnings = append(warnings, more...)
 	if err == nil {
 		err = cfg.CheckReload()
 	}
-	if err == nil && len(cfg.RemoteWrite) == 0 { // a running node reports this as the problem destination_unconfigured
+	if err != nil {
+		return "", warnings, err
+	}
+	if len(cfg.RemoteWrite) == 0 { // a running node reports this as the problem destination_unconfigured
 		warnings = append(warnings, config.Warning{Origin: file,
 			Text: "there is no destination, so writes are rejected; add one under remote_write, or run the node with --remote-write.url"})
 	}
-	for _, w := range warnings {
-		fmt.Fprintf(c.errOut, "warning: %s\n", w)
-	}
-	if err != nil {
-		return err
-	}
-	_, err = fmt.Fprintf(c.out, "%s is valid: %s\n", file, cfg.Summary())
-	return err
+	return cfg.Summary(), warnings, nil
 }
 
 func showConfig(c *invocation) error {

@@ -1,0 +1,60 @@
+package main
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+func TestCheckCriticalIgnoresOnlyWarnings(t *testing.T) {
+	a := newFakeAdmin(t)
+	a.answers["GET /v1/status"] = api.Document{Problems: []api.Problem{{Severity: api.Warning, Text: "slow"}}}
+	a.check(t, "status --check", exitFailed, "slow")
+	a.check(t, "status --check-critical", exitDone, "slow")
+	a.answers["GET /v1/status"] = api.Document{Problems: []api.Problem{{Severity: api.Critical, Text: "full"}}}
+	a.check(t, "status --check-critical", exitFailed, "full")
+	a.answers["GET /v1/status"] = api.Document{Stale: true}
+	a.check(t, "status --check-critical", exitFailed)
+	newTestProgram().check(t, "status --check-critical --storage.path "+t.TempDir(), exitFailed)
+}
+
+func TestConfigCheckAsJSON(t *testing.T) {
+	t.Chdir(t.TempDir())
+	write(t, "empty.yml", "{}")
+	write(t, "bad.yml", "storage: {when_full: maybe}")
+	for file, status := range map[string]int{"empty.yml": exitDone, "bad.yml": exitFailed, "missing.yml": exitFailed} {
+		p := newTestProgram()
+		p.check(t, "config check -o json "+file, status)
+		var got configCheck
+		expect.NoError(t, json.Unmarshal([]byte(p.out.String()), &got))
+		expect.Equal(t, file+": valid", got.Valid, status == exitDone)
+		expect.Equal(t, file+": has errors", len(got.Errors) > 0, !got.Valid)
+		expect.Equal(t, file+": has warnings", len(got.Warnings) > 0, got.Valid)
+		expect.Equal(t, file+": stderr", p.errOut.String(), "")
+	}
+}
+
+func TestCompletionOfNames(t *testing.T) {
+	a := newFakeAdmin(t)
+	a.answers["GET /v1/status"] = api.Document{
+		Cluster:      api.ClusterStatus{Nodes: []api.MemberStatus{{ID: "n1"}}},
+		Groups:       []api.GroupStatus{{Name: "$(a b)"}, {Name: "--yes"}, {Name: "two\nlines"}},
+		Destinations: []api.DestinationStatus{{Name: "lts"}},
+	}
+	for line, want := range map[string]string{
+		"destination skip --yes": "lts\n", "gap list --destination": "lts\n", "destination pause lts": "",
+		"source pin": "$(a b)\n", "top --group": "$(a b)\n", "cluster remove": "n1\n", "cluster ok-to-stop": "n1\n",
+		"cluster leave": "", "tls node": "", "source": "", "source pin --storage.path /nowhere": "",
+	} {
+		p := newTestProgram()
+		status := p.run(append([]string{namesCommand, "--storage.path", a.dir}, strings.Fields(line)...))
+		expect.Equal(t, line+": status", status, exitDone)
+		expect.Equal(t, line, p.out.String()+p.errOut.String(), want)
+	}
+	for _, request := range a.asked {
+		expect.Equal(t, "request", request, "GET /v1/status")
+	}
+}
