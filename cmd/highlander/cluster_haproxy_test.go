@@ -23,11 +23,12 @@ func TestClusterInitWritesTheShippedHAProxyRules(t *testing.T) {
 	expect.Equal(t, "rules", got, want)
 }
 
-func TestAddedNodeNamesItsLineForHAProxy(t *testing.T) {
+func TestAddedNodeGetsItsLinesInHAProxy(t *testing.T) {
 	t.Chdir(t.TempDir())
 	p := newTestProgram()
 	p.check(t, threeNodes, exitDone)
-	p.check(t, "cluster init n4=10.0.0.4", exitDone, "    server n4 10.0.0.4:6745\n", "systemctl reload highlander-haproxy")
+	p.check(t, "cluster init n4=10.0.0.4", exitDone, "systemctl reload highlander-haproxy")
+	expect.Equal(t, "lines", strings.Count(readTree(t)["haproxy.cfg"], "\tserver n4 10.0.0.4:6745\n"), 3)
 
 	expect.NoError(t, os.Remove("haproxy.cfg")) // as in a directory of release 1.7.0
 	p.check(t, "cluster init n5=10.0.0.5", exitDone, "Wrote n5/ and haproxy.cfg.")
@@ -52,8 +53,9 @@ func TestAddedNodeListsTheFilesToCopy(t *testing.T) {
 	edited := strings.Replace(readTree(t)["n1/highlander.yml"], "name: lts", login, 1)
 	expect.NoError(t, os.WriteFile("n1/highlander.yml", []byte(edited), 0o600))
 	p.check(t, "cluster init n2=n2.example", exitDone, "Copy them from n1",
-		"    /etc/highlander/lts.password (remote_write[0].basic_auth.password_file)\n", "    server n2:dns n2.example:6745 ",
-		"\n    resolvers dns\n")
+		"    /etc/highlander/lts.password (remote_write[0].basic_auth.password_file)\n")
+	expect.Equal(t, "DNS lines", strings.Count(readTree(t)["haproxy.cfg"], "\tserver n2:dns n2.example:6745 "), 3)
+	expect.Equal(t, "resolvers", strings.Count(readTree(t)["haproxy.cfg"], "\nresolvers dns\n"), 1)
 }
 
 func TestRepeatedInitWritesAMissingHAProxyFile(t *testing.T) {

@@ -16,19 +16,26 @@ import (
 	"github.com/highlander-io/highlander/config"
 )
 
-const witnessFlag = "witness"
+const (
+	witnessFlag = "witness"
+	moveFlag    = "move"
+	removeFlag  = "remove"
+)
 
 func initCommand(p *program) *cli.Command {
 	return &cli.Command{
-		Name: "init", ArgsUsage: "NAME=HOST...", Usage: "write a folder for each node, with its configuration and certificates",
+		Name: "init", ArgsUsage: "[NAME=HOST]...", Usage: "write a folder for each node, with its configuration and certificates",
 		Description: "HOST is where the other nodes reach the node, with :PORT if its cluster port is not 6746. Loopback addresses make\n" +
-			"a cluster on this machine. Nothing is overwritten. To add a node, run the command again in the same directory.\n" +
-			"The command also writes haproxy.cfg, for an HAProxy on the machine of each Prometheus server.\n" +
+			"a cluster on this machine. The command also writes haproxy.cfg, for an HAProxy beside each Prometheus server.\n" +
+			"To add, move or remove a node, run it again in the same directory. It updates the addresses in the existing files,\n" +
+			"and keeps your edits and all keys. If it cannot update a file, it prints the lines to change.\n" +
 			"\n" +
 			"    highlander cluster init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --remote-write.url http://lts.example/api/v1/write",
 		Flags: []cli.Flag{
 			&cli.StringSliceFlag{Name: remoteWriteURL, Usage: "`URL` a destination; repeatable; named lts, lts-2, …"},
 			&cli.StringSliceFlag{Name: witnessFlag, Usage: "`NAME` a small node that votes, but keeps no backlog; repeatable"},
+			&cli.StringSliceFlag{Name: moveFlag, Usage: "`NAME=HOST` give an existing node a new address; repeatable"},
+			&cli.StringSliceFlag{Name: removeFlag, Usage: "`NAME` take a node out of the files, and rename its folder; repeatable"},
 			&cli.StringFlag{Name: "dir", Value: ".", Usage: "`DIR` where to write the folders and the CA"},
 		},
 		Action: p.action(initCluster),
@@ -43,9 +50,16 @@ type newFile struct {
 
 // initCluster runs `cluster init`. It checks everything before it writes anything.
 func initCluster(c *invocation) error {
+	if !c.Args().Present() && !c.IsSet(moveFlag) && !c.IsSet(removeFlag) {
+		return usageErrorf(c.Context, "argument NAME=HOST... is missing")
+	}
 	plan, err := clusterplan.Read(c.String("dir"))
 	if err != nil {
 		return err
+	}
+	err = errors.Join(plan.RemoveNodes(removeFlag, c.StringSlice(removeFlag)), plan.MoveNodes(moveFlag, c.StringSlice(moveFlag)))
+	if err != nil {
+		return usageErrorf(c.Context, "%s", err)
 	}
 	urls := c.StringSlice(remoteWriteURL)
 	if err := errors.Join(plan.AddNodes(c.Args().Slice()), plan.SetDestinations(remoteWriteURL, urls)); err != nil {
@@ -54,7 +68,7 @@ func initCluster(c *invocation) error {
 	if err := plan.SetWitnesses(witnessFlag, c.StringSlice(witnessFlag)); err != nil {
 		return usageErrorf(c.Context, "%s", err)
 	}
-	if len(plan.Added) == 0 {
+	if !plan.ChangesNodes() {
 		return c.repeatInit(plan)
 	}
 	files, err := c.makeNodeFiles(plan)
@@ -68,12 +82,48 @@ func initCluster(c *invocation) error {
 	if proxy.IsNew {
 		files = append(files, newFile{proxy.Path, proxy.Content})
 	}
+	updates, err := clusterplan.PrepareUpdates(plan, proxy)
+	if err != nil {
+		return err
+	}
+	// The folders tell a repeated command what is done, so they change last.
+	for _, u := range updates {
+		if err := applyUpdate(u); err != nil {
+			return err
+		}
+	}
 	if err := writeNewFiles(files); err != nil {
 		return err
 	}
-	c.warnOfPlan(plan)
-	clusterplan.PrintNextSteps(c.out, plan, proxy)
+	for _, r := range plan.Removed {
+		if err := os.Rename(r.From, r.To); err != nil {
+			return err
+		}
+	}
+	if len(plan.Added) > 0 {
+		c.warnOfPlan(plan)
+	}
+	clusterplan.PrintNextSteps(c.out, plan, proxy, updates)
 	return nil
+}
+
+// applyUpdate replaces a file atomically, unless the operator must edit it. It keeps the mode, and follows a link.
+func applyUpdate(u clusterplan.Update) error {
+	if u.Content == nil {
+		return nil
+	}
+	path, err := filepath.EvalSymlinks(u.Path)
+	if err != nil {
+		return err
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	if err := writePrivateFile(path, u.Content); err != nil {
+		return err
+	}
+	return os.Chmod(path, info.Mode().Perm())
 }
 
 // repeatInit handles a `cluster init` whose nodes all have their folders. It writes only a missing HAProxy file.
@@ -89,6 +139,10 @@ func (c *invocation) repeatInit(plan *clusterplan.Plan) error {
 	if err != nil {
 		return err
 	}
+	state := "The folders of these nodes already exist"
+	if !c.Args().Present() {
+		state = "The folders are already as requested"
+	}
 	outcome := "nothing was changed"
 	if proxy.IsNew {
 		if err := createFile(newFile{proxy.Path, proxy.Content}); err != nil {
@@ -96,13 +150,16 @@ func (c *invocation) repeatInit(plan *clusterplan.Plan) error {
 		}
 		outcome = "wrote only " + clusterplan.HAProxyFile
 	}
-	_, err = fmt.Fprintf(c.out, "The folders of these nodes already exist; %s.\n", outcome)
+	_, err = fmt.Fprintf(c.out, "%s; %s.\n", state, outcome)
 	return err
 }
 
 // makeNodeFiles returns the files to write for each node that `cluster init` adds: its configuration, its certificate
 // and key, and the CA's certificate. If there is no CA yet, it includes the files of a new one.
 func (c *invocation) makeNodeFiles(plan *clusterplan.Plan) ([]newFile, error) {
+	if len(plan.Added) == 0 { // only a new node needs the CA's key
+		return nil, nil
+	}
 	caCertificate, ca, files, err := c.findOrMakeCA(plan)
 	if err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -54,12 +55,13 @@ func TestClusterInit(t *testing.T) {
 	expect.NoError(t, os.WriteFile("n1/highlander.yml", []byte(edited), 0o600))
 	before := readTree(t)
 	p.check(t, threeNodes+" n4=10.0.0.4", exitDone, "Wrote n4/.",
-		`join: ["10.0.0.1:6746", "n2.example:7000", "[fd00::3]:6746", "10.0.0.4:6746"]`)
+		"Updated haproxy.cfg, n1/highlander.yml, n2/highlander.yml and n3/highlander.yml.")
 	p.check(t, "cluster init n5=10.0.0.5", exitDone, "Wrote n5/.")
 	p.check(t, "config check n5/highlander.yml", exitDone, "5 nodes, 1 destination")
 	after := readTree(t)
 	for path, content := range before {
-		expect.Equal(t, path, after[path], content)
+		added := regexp.MustCompile(`.*10\.0\.0\.[45]:.*\n`)
+		expect.Equal(t, path, added.ReplaceAllString(after[path], ""), content)
 	}
 	n1, _, _ := config.Load("n1/highlander.yml", nil)
 	n5, _, _ := config.Load("n5/highlander.yml", nil)

@@ -15,7 +15,7 @@ const withWitness = "cluster init a=10.0.0.1 b=10.0.0.2 c=10.0.0.3 --witness a -
 
 func configOfNode(t *testing.T, name string) config.Config {
 	t.Helper()
-	cfg, _, err := config.Load(name + "/highlander.yml", nil)
+	cfg, _, err := config.Load(name+"/highlander.yml", nil)
 	expect.NoError(t, err)
 	return cfg
 }
@@ -51,9 +51,9 @@ func TestAddedNodesGetTheirOwnRole(t *testing.T) {
 		"name: lts\n    url", "name: lts\n    basic_auth: {username: u, password_file: /lts.password}\n    url",
 	).Replace(readTree(t)["b/highlander.yml"]))
 
-	p.check(t, "cluster init d=10.0.0.4 e=10.0.0.5 --witness d", exitDone, "Copy them from b", "highlander_path=e",
-		"all three backends in /etc/highlander-haproxy/haproxy.cfg\non their machines, and delete the lines of removed nodes:\n"+
-			"    server e 10.0.0.5:6745\n\nIf your servers write through HAProxy, add this to only the backend \"nodes\"")
+	p.check(t, "cluster init d=10.0.0.4 e=10.0.0.5 --witness d", exitDone, "Copy them from b", "highlander_path=e")
+	proxy := readTree(t)["haproxy.cfg"]
+	expect.Equal(t, "lines", [2]int{strings.Count(proxy, "server d "), strings.Count(proxy, "server e ")}, [2]int{1, 3})
 	expect.Equal(t, "a path to the witness", strings.Contains(p.out.String(), "highlander_path=d"), false)
 	d, e := configOfNode(t, "d"), configOfNode(t, "e")
 	expect.Equal(t, "witnesses", [2]bool{d.Node.Witness, e.Node.Witness}, [2]bool{true, false})
@@ -62,7 +62,8 @@ func TestAddedNodesGetTheirOwnRole(t *testing.T) {
 	expect.Equal(t, "credentials", logins, [2]bool{false, true})
 
 	expect.NoError(t, os.RemoveAll("d"))
-	p.check(t, "cluster init d=10.0.0.4 --witness d", exitDone, "    server d 10.0.0.4:6745\n")
+	p.check(t, "cluster init d=10.0.0.4 --witness d", exitDone)
+	expect.Equal(t, "haproxy.cfg", readTree(t)["haproxy.cfg"], proxy)
 	for _, unwanted := range []string{"lts.password", "three backends", "paths"} {
 		expect.Equal(t, unwanted+" in the steps for a witness", strings.Contains(p.out.String(), unwanted), false)
 	}
@@ -88,7 +89,7 @@ func TestClusterInitRefusesWrongWitnesses(t *testing.T) {
 	refused("cluster init a=10.0.0.1 b=10.0.0.2 --witness b", "got 1 and 1")
 	refused("cluster init a=10.0.0.1 --witness a", "got 0 and 1")
 	p.check(t, withWitness, exitDone)
-	refused(withWitness+" --witness b", "b is a full node; to replace it with a witness, delete its folder first")
+	refused(withWitness+" --witness b", "b is a full node; to replace it with a witness, use --remove first")
 	refused("cluster init d=10.0.0.4 --witness d", "got 2 and 2")
 }
 

@@ -1,7 +1,6 @@
 package system
 
 import (
-	"os"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -35,10 +34,6 @@ func TestSingleNodeFromInitRunsAndGrows(t *testing.T) {
 	source := &harness.Source{T: t, Group: "g", Name: "a", URLs: []string{"http://127.27.1.1:6745/api/v1/write"}, Log: log}
 	source.Burst(5)
 	said := runInit(t, dir, "n2=127.27.1.2", "n3=127.27.1.3")
-	file := filepath.Join(dir, "n1", "highlander.yml")
-	join := regexp.MustCompile(`(?m)^  join: .*\n`).FindString(said)
-	edited := strings.Replace(string(expect.Value(os.ReadFile(file))), "cluster:\n", "cluster:\n"+join, 1)
-	expect.NoError(t, os.WriteFile(file, []byte(edited), 0o600))
 	harness.MustRun(t, "config", "reload", "--storage.path", filepath.Join(dir, "n1", "data"))
 	lts.Up()
 	awaitHealthyVoters(t, said, 3)

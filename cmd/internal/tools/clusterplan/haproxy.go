@@ -19,6 +19,8 @@ const (
 	// haproxyDir is the directory from which highlander-haproxy.service reads HAProxyFile.
 	haproxyDir         = "/etc/highlander-haproxy"
 	defaultHAProxyPort = 6747
+	// dnsOptions ask for IPv4, because HAProxy prefers IPv6 even on a machine without an IPv6 route.
+	dnsOptions = "resolvers dns init-addr none resolve-prefer ipv4 resolve-opts allow-dup-ip"
 )
 
 // haproxyTemplate has the same rules as scripts/haproxy.cfg.
@@ -51,16 +53,17 @@ const resolversSection = `resolvers dns
 type HAProxy struct {
 	Path    string
 	Content []byte
-	IsNew   bool // an existing file stays as it is, because the operator may have edited it
+	IsNew   bool // otherwise PrepareUpdates edits the existing file
 
-	listen string // the address to which the server writes
+	existing string // the content of that file
+	listen   string // the address to which the server writes
 	// allowsDNSLines is false if the installed file may be from release 1.8.0 or earlier, which has one line per node.
 	allowsDNSLines bool
 	hasResolvers   bool // the existing file has that section
 }
 
-// PrepareHAProxy prepares the HAProxy configuration for all nodes of the plan, without writing it. An existing file is
-// kept, because the operator may have edited it. For a new cluster, an existing file with other content is an error.
+// PrepareHAProxy prepares the HAProxy configuration for all nodes of the plan, without writing it. For a new
+// cluster, an existing file with other content is an error.
 func PrepareHAProxy(plan *Plan) (HAProxy, error) {
 	nodes := slices.Concat(plan.Existing, plan.Added)
 	port := findUnusedPort(nodes, defaultHAProxyPort)
@@ -80,6 +83,7 @@ func PrepareHAProxy(plan *Plan) (HAProxy, error) {
 	).Replace(haproxyTemplate))
 
 	existing, err := os.ReadFile(proxy.Path)
+	proxy.existing = string(existing)
 	proxy.IsNew = errors.Is(err, fs.ErrNotExist)
 	proxy.allowsDNSLines = bytes.Contains(existing, []byte("srv_name,field(1,:)"))
 	proxy.hasResolvers = bytes.Contains(existing, []byte("\nresolvers dns"))
@@ -108,9 +112,7 @@ func serverLines(nodes []Node) string {
 func (n Node) haproxyServers(allowsDNSLines bool) []string {
 	lines := []string{"server " + n.Name + " " + n.web}
 	if allowsDNSLines && n.hasDNSName() {
-		// HAProxy prefers IPv6 by default, even on a machine without an IPv6 route.
-		const options = " resolvers dns init-addr none resolve-prefer ipv4 resolve-opts allow-dup-ip"
-		lines = append(lines, "server "+n.Name+":dns "+n.web+options)
+		lines = append(lines, "server "+n.Name+":dns "+n.web+" "+dnsOptions)
 	}
 	return lines
 }

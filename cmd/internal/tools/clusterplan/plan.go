@@ -35,6 +35,8 @@ const (
 type Plan struct {
 	Dir             string
 	Existing, Added []Node
+	Removed         []Removal
+	moved           []move   // Existing has their new addresses
 	joined          []string // the addresses in cluster.join of the existing nodes
 	model           Node     // the existing node whose file is the template
 	template        []byte   // new nodes copy all but its node-specific keys
@@ -143,6 +145,9 @@ func (p *Plan) AddNodes(arguments []string) error {
 		if slices.ContainsFunc(p.Existing, func(o Node) bool { return o.Name == n.Name && o.address == n.address }) {
 			continue
 		}
+		if slices.ContainsFunc(p.Removed, func(r Removal) bool { return r.Name == n.Name }) {
+			return fmt.Errorf("%s: a node cannot be removed and added by one command", argument)
+		}
 		for _, other := range slices.Concat(p.Existing, p.Added) {
 			if conflict := describeConflict(n, other); conflict != "" {
 				return fmt.Errorf("%s: %s", argument, conflict)
@@ -163,7 +168,7 @@ func (p *Plan) AddNodes(arguments []string) error {
 func describeConflict(n, other Node) string {
 	switch {
 	case n.Name == other.Name:
-		return fmt.Sprintf("there is a node %s at %s already", other.Name, other.address)
+		return fmt.Sprintf("there is a node %s at %s already; --move gives an existing node a new address", other.Name, other.address)
 	case n.isLocal() != other.isLocal():
 		return fmt.Sprintf("%s is at %s: expected loopback addresses for all nodes or for none", other.Name, other.address)
 	case n.address == other.address, n.Host() == other.Host() && !n.isLocal():
@@ -218,18 +223,7 @@ func (p *Plan) SetDestinations(flag string, urls []string) error {
 
 // addresses returns cluster.join for the new nodes, without duplicates: the addresses that the existing nodes already
 // list there, and then the cluster address of every existing and added node.
-func (p *Plan) addresses() (all []string) {
-	listed := slices.Clone(p.joined)
-	for _, n := range slices.Concat(p.Existing, p.Added) {
-		listed = append(listed, n.address)
-	}
-	for _, address := range listed {
-		if !slices.Contains(all, address) {
-			all = append(all, address)
-		}
-	}
-	return all
-}
+func (p *Plan) addresses() []string { return p.updateJoin(p.joined) }
 
 const verifyComment = `
 # With this section on every node, the cluster verifies the storage daily, and refills the gaps that it has caused.

@@ -6,7 +6,6 @@ import (
 	"net"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/highlander-io/highlander/cmd/internal/text"
@@ -18,14 +17,16 @@ type nextSteps struct {
 	plan  *Plan
 	proxy HAProxy
 
-	full, witnesses []Node // the added nodes
+	full, witnesses []Node // the added and the moved nodes
+	nodes           []Node // both
 }
 
 // PrintNextSteps lists the files that `cluster init` has written, and explains how to start the new nodes. For a new
 // cluster it then shows two ways to connect Prometheus, and for an existing cluster what must be updated.
-func PrintNextSteps(out io.Writer, plan *Plan, proxy HAProxy) {
+func PrintNextSteps(out io.Writer, plan *Plan, proxy HAProxy, updates []Update) {
 	s := nextSteps{out: out, plan: plan, proxy: proxy}
-	s.full, s.witnesses = splitByRole(plan.Added)
+	s.nodes = plan.arrivals()
+	s.full, s.witnesses = splitByRole(s.nodes)
 	var written []string
 	for _, n := range s.plan.Added {
 		written = append(written, s.pathOf(n.Name)+"/")
@@ -33,15 +34,20 @@ func PrintNextSteps(out io.Writer, plan *Plan, proxy HAProxy) {
 	if s.proxy.IsNew {
 		written = append(written, s.pathOf(HAProxyFile))
 	}
-	fmt.Fprintf(s.out, "Wrote %s. Keep this directory to add nodes later. Do not copy %s to any node.\n",
-		text.List(written), s.pathOf("ca.key"))
+	if len(written) > 0 {
+		fmt.Fprintf(s.out, "Wrote %s. Keep this directory to add nodes later. Do not copy %s to any node.\n",
+			text.List(written), s.pathOf("ca.key"))
+	}
+	s.printUpdates(updates)
 	for _, n := range s.witnesses {
 		fmt.Fprintf(s.out, "%s is a witness. It never delivers, so it needs no credentials for the storage.\n", n.Name)
 	}
 	s.printOtherFiles()
-	if s.isLocal() {
+	switch {
+	case len(s.nodes) == 0:
+	case s.isLocal():
 		s.printLocalStart()
-	} else {
+	default:
 		s.printStart()
 	}
 	if len(s.plan.Existing) > 0 {
@@ -53,7 +59,7 @@ func PrintNextSteps(out io.Writer, plan *Plan, proxy HAProxy) {
 }
 
 // isLocal reports whether the whole cluster runs on this machine. Either all nodes have loopback addresses or none has.
-func (s nextSteps) isLocal() bool { return s.plan.Added[0].isLocal() }
+func (s nextSteps) isLocal() bool { return s.nodes[0].isLocal() }
 
 // pathOf returns a path within the directory of `cluster init`, quoted for a shell if necessary.
 func (s nextSteps) pathOf(parts ...string) string {
@@ -69,7 +75,7 @@ func (s nextSteps) printOtherFiles() {
 			lines = append(lines, fmt.Sprintf("    %s (%s)\n", text.Printable(path), key))
 		}
 	}
-	if len(lines) == 0 {
+	if len(lines) == 0 || len(s.plan.Added) == 0 {
 		return
 	}
 	slices.Sort(lines)
@@ -79,16 +85,16 @@ func (s nextSteps) printOtherFiles() {
 
 func (s nextSteps) printLocalStart() {
 	fmt.Fprintln(s.out, "\nStart each node on this machine:")
-	for _, n := range s.plan.Added {
+	for _, n := range s.nodes {
 		fmt.Fprintf(s.out, "  highlander run --config.file %s\n", s.pathOf(n.Name, NodeFile))
 	}
-	fmt.Fprintf(s.out, "\nSee the cluster:\n  highlander status --config.file %s\n", s.pathOf(s.plan.Added[0].Name, NodeFile))
+	fmt.Fprintf(s.out, "\nSee the cluster:\n  highlander status --config.file %s\n", s.pathOf(s.nodes[0].Name, NodeFile))
 }
 
 // printStart prints the commands that copy the files of each new node to its machine, and start the node there.
 func (s nextSteps) printStart() {
 	fmt.Fprintln(s.out, "\nCopy the files to each machine:")
-	for _, n := range s.plan.Added {
+	for _, n := range s.nodes {
 		files := s.pathOf(n.Name)
 		if len(s.plan.Existing) == 0 && !n.isWitness {
 			files += " " + s.pathOf(HAProxyFile)
@@ -96,11 +102,11 @@ func (s nextSteps) printStart() {
 		fmt.Fprintf(s.out, "  scp -r %s %s\n", files, text.ShellWord(net.JoinHostPort(n.Host(), "")))
 	}
 	fmt.Fprintln(s.out, "\nStart each node there, with the package installed:")
-	for _, n := range s.plan.Added {
+	for _, n := range s.nodes {
 		fmt.Fprintf(s.out, "  sudo install -m 640 -g highlander -t /etc/highlander %s/* && "+
 			"sudo systemctl enable --now highlander\n", n.Name)
 	}
-	first := s.plan.Added[0]
+	first := s.nodes[0]
 	fmt.Fprintf(s.out, "or without it, as a user who may write to %s:\n  highlander run --config.file %s/%s\n",
 		packagedData, first.Name, NodeFile)
 	fmt.Fprintf(s.out, "\nSee the cluster:\n  highlander status --url http://%s\n", first.web)
@@ -137,43 +143,47 @@ func (s nextSteps) printPaths() {
 	}
 }
 
-// printChanges prints what the operator of a running cluster must change for the added nodes.
-func (s nextSteps) printChanges() {
-	var join []string
-	for _, address := range s.plan.addresses() {
-		join = append(join, strconv.Quote(address))
-	}
-	fmt.Fprintf(s.out, "\nNew nodes join automatically. Then set cluster.join on the other nodes, and reload them:\n"+
-		"  join: [%s]\n", strings.Join(join, ", "))
-	fmt.Fprintln(s.out, "That list comes from the folders here. Check it against `highlander cluster status`, and delete removed nodes\n"+
-		"from it, also in the new files.")
-	s.printServerLines("all three backends", s.full)
-	s.printServerLines(`only the backend "nodes"`, s.witnesses)
-	if s.proxy.allowsDNSLines && !s.proxy.hasResolvers && slices.ContainsFunc(s.plan.Added, Node.hasDNSName) {
-		fmt.Fprintln(s.out, "Add this section at the end of that file, unless it already has one:")
-		for line := range strings.Lines(resolversSection) {
-			fmt.Fprint(s.out, "    ", line)
+// printUpdates lists the existing files that were changed, and explains the edits that are left to the operator.
+func (s nextSteps) printUpdates(updates []Update) {
+	var updated []string
+	for _, u := range updates {
+		if u.Content != nil {
+			updated = append(updated, text.ShellWord(u.Path))
 		}
 	}
-	fmt.Fprintln(s.out, "Then reload it:\n  sudo systemctl reload highlander-haproxy")
-	if len(s.full) == 0 {
-		return
+	slices.Sort(updated)
+	if len(updated) > 0 {
+		fmt.Fprintf(s.out, "Updated %s.\n", text.List(updated))
 	}
-	fmt.Fprintln(s.out, "\nIf your servers have paths, add this to each, with its own group, source and write_relabel_configs:")
-	for _, n := range s.full {
-		fmt.Fprintf(s.out, "    - url: %s&highlander_path=%s\n", writeURL(n.web, "GROUP", "SOURCE"), n.Name)
+	for _, r := range s.plan.Removed {
+		fmt.Fprintf(s.out, "Renamed %s/ to %s/. This does not remove the node from the running cluster.\n",
+			text.ShellWord(r.From), text.ShellWord(r.To))
+	}
+	for _, u := range updates {
+		if u.Content == nil {
+			fmt.Fprintf(s.out, "\n%s was NOT changed, because it has edits that this command cannot follow.\n%s",
+				text.ShellWord(u.Path), u.byHand)
+		}
+	}
+	nodes := slices.Concat(s.plan.Existing, s.plan.Added)
+	for _, address := range s.plan.addresses() {
+		if !slices.ContainsFunc(nodes, func(n Node) bool { return n.address == address }) {
+			fmt.Fprintf(s.out, "cluster.join also lists %s, which has no folder here. If that node is gone, delete it from each file.\n",
+				text.Printable(address))
+		}
 	}
 }
 
-// printServerLines prints the lines that the nodes need in some backends of an existing HAProxy configuration.
-func (s nextSteps) printServerLines(backends string, nodes []Node) {
-	if len(nodes) == 0 {
+// printChanges prints what the operator of a running cluster must do with the updated files.
+func (s nextSteps) printChanges() {
+	fmt.Fprintf(s.out, "\nThen install each other node's %s, and %s on each machine that runs HAProxy. Reload them:\n"+
+		"  sudo highlander config reload\n  sudo systemctl reload highlander-haproxy\n", NodeFile, HAProxyFile)
+	if len(s.full) == 0 {
 		return
 	}
-	fmt.Fprintf(s.out, "\nIf your servers write through HAProxy, add this to %s in %s/%s\n"+
-		"on their machines, and delete the lines of removed nodes:\n", backends, haproxyDir, HAProxyFile)
-	for _, n := range nodes {
-		fmt.Fprintf(s.out, "    %s\n", strings.Join(n.haproxyServers(s.proxy.allowsDNSLines), "\n    "))
+	fmt.Fprintln(s.out, "\nIf your servers have paths, each needs this one, with its own group, source and write_relabel_configs:")
+	for _, n := range s.full {
+		fmt.Fprintf(s.out, "    - url: %s&highlander_path=%s\n", writeURL(n.web, "GROUP", "SOURCE"), n.Name)
 	}
 }
 

@@ -22,7 +22,7 @@ func (p *Plan) SetWitnesses(flag string, names []string) error {
 			return fmt.Errorf("--%s: expected the name of a node (%s), got %q",
 				flag, text.List(namesOf(slices.Concat(p.Existing, p.Added))), name)
 		case !p.Existing[existing].isWitness:
-			return fmt.Errorf("--%s: %s is a full node; to replace it with a witness, delete its folder first", flag, name)
+			return fmt.Errorf("--%s: %s is a full node; to replace it with a witness, use --remove first", flag, name)
 		}
 	}
 	full, witnesses := splitByRole(slices.Concat(p.Existing, p.Added))
