@@ -70,3 +70,17 @@ func probeBody(protocol wire.Protocol, ms int64) ([]byte, error) {
 		Samples: []prompb.Sample{{Value: 1, Timestamp: ms}},
 	}}}).Marshal()
 }
+
+// AskStreamDedup returns the flag with which a VictoriaMetrics or vmagent deduplicates by time of arrival, or "" if
+// none is known. It sends no sample, and requests no page from other storages.
+func AskStreamDedup(ctx context.Context, d Destination, tenant string) string {
+	c, err := d.newClient("highlander-doctor", nil, nil, nil)
+	if err != nil {
+		return ""
+	}
+	defer c.Close()
+	if !c.Send(ctx, emptyRequest(tenant)).IsVictoriaMetrics {
+		return ""
+	}
+	return c.AskStreamDedup(ctx)
+}

@@ -38,7 +38,7 @@ func runDoctor(c *invocation) error {
 	}
 	in := doctor.Input{
 		Now: c.now(), Tenant: c.String("tenant"), WriteSamples: c.Bool("write-samples"),
-		Probe: server.ProbeDestination, ProbeLate: server.ProbeLate, AskBuffer: server.AskBuffer,
+		Probe: server.ProbeDestination, ProbeLate: server.ProbeLate, AskBuffer: server.AskBuffer, AskStreamDedup: server.AskStreamDedup,
 	}
 	in.NoNode = c.nodeClient().status(&in.Status)
 	var err error

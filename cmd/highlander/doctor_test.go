@@ -85,6 +85,13 @@ func TestDoctor(t *testing.T) {
 		w.Header().Set("Date", time.Now().Add(-5*time.Minute).UTC().Format(http.TimeFormat))
 	}))
 	defer late.Close()
+	vmagent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Server-Hostname", "vm")
+		if r.URL.Path == "/flags" {
+			_, _ = io.WriteString(w, "-streamAggr.dedupInterval=\"30s\"\n")
+		}
+	}))
+	defer vmagent.Close()
 	other := expect.Value(net.Listen("tcp", "127.0.0.1:0"))
 	defer other.Close()
 	gone := expect.Value(net.Listen("tcp", "127.0.0.1:0"))
@@ -105,6 +112,7 @@ func TestDoctor(t *testing.T) {
 		{"{name: lts, url: " + closed.URL + push + "}", exitFailed, []string{"✗ lts is unreachable or refuses writes: HTTP 401: no org id"}},
 		{"{name: lts, url: " + highlander.URL + push + "}", exitFailed, []string{"✗ lts is highlander itself"}},
 		{"{name: lts, url: " + late.URL + push + "}", exitDone, []string{"! the clocks of lts and this machine are 5m apart"}},
+		{"{name: lts, url: " + vmagent.URL + push + "}", exitDone, []string{"! lts runs with -streamAggr.dedupInterval=30s"}},
 		{"{name: lts, urll: x}", exitFailed, []string{"✗ " + file + `:1: unknown key "remote_write[0].urll"`}},
 		{"{name: lts, url: " + good.URL + push + "}]\ncluster: {join: [" + other.Addr().String() + ", " + gone.Addr().String() + ", '127.0.0.1:6746']}\nsources: {labels: []}\n#", exitFailed,
 			[]string{"✓ node " + other.Addr().String() + " is reachable", "✗ node " + gone.Addr().String() + " is unreachable: "}},

@@ -33,6 +33,7 @@ type Repeats struct {
 	mu                sync.Mutex
 	isVictoriaMetrics bool // or vmagent: neither refuses a sample for its time, so a repeat would show nothing
 	product           client.Product
+	streamDedupFlag   string
 	askAgain          time.Time // when to ask for the product again
 	tenants           map[string]*tenantRepeats
 }
@@ -292,13 +293,17 @@ func (r *Repeats) TakeProductQuery(a client.Answer) bool {
 	return true
 }
 
-// RecordProduct stores which program the destination's start page has identified, such as VictoriaMetrics or vmagent.
-// It is not asked again for acceptedTTL.
-func (r *Repeats) RecordProduct(p client.Product) {
+// RecordProduct stores which program the destination's start page has identified, such as VictoriaMetrics or vmagent,
+// and the result of client.AskStreamDedup. They are not asked again for acceptedTTL, or for refusedTTL while there
+// is a flag, so that its problem clears soon after the flag is removed.
+func (r *Repeats) RecordProduct(p client.Product, streamDedupFlag string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.product = p
+	r.product, r.streamDedupFlag = p, streamDedupFlag
 	r.askAgain = time.Now().Add(acceptedTTL)
+	if streamDedupFlag != "" {
+		r.askAgain = time.Now().Add(refusedTTL)
+	}
 }
 
 // Product returns whether the destination is VictoriaMetrics or vmagent, according to its start page. It returns
@@ -310,4 +315,14 @@ func (r *Repeats) Product() client.Product {
 		return client.UnknownProduct
 	}
 	return r.product
+}
+
+// StreamDedupFlag returns the flag that RecordProduct has stored, while VictoriaMetrics or vmagent still responds.
+func (r *Repeats) StreamDedupFlag() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.isVictoriaMetrics {
+		return ""
+	}
+	return r.streamDedupFlag
 }

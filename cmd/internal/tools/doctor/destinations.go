@@ -39,9 +39,11 @@ func (d *doctor) checkDestinations(tenant string) {
 		switch {
 		case slices.Contains(d.byFlags, r.Name) && strings.Contains(r.URL, config.URLMask):
 			d.addFinding(api.Warning, r.Name+" is not tested: the node does not show the secret in its URL", "Put the destination into a file.")
+			continue
 		case isHighlander || d.askBuffer(r, tenant).IsHighlander: // a sample would make the doctor one of its sources
 			d.probeWithoutSamples(r, tenant, Finding{Fine, " is another highlander, and accepts requests; run doctor there too", ""})
 			d.suggestCompact(r, tenant)
+			continue
 		case !d.mayWrite:
 			d.probeWithoutSamples(r, tenant, Finding{api.Warning, " accepts requests; no sample was sent, because the backlog is unknown",
 				"A new sample can make a storage refuse older ones. Run doctor on a running node, or add --write-samples if there is no backlog."})
@@ -50,6 +52,16 @@ func (d *doctor) checkDestinations(tenant string) {
 		default:
 			d.probeDestination(r, tenant)
 		}
+		d.checkStreamDedup(r, tenant)
+	}
+}
+
+func (d *doctor) checkStreamDedup(r *config.RemoteWrite, tenant string) {
+	ctx, cancel := context.WithTimeout(d.ctx, doctorTimeout)
+	defer cancel()
+	if flag := d.in.AskStreamDedup(ctx, r, tenant); flag != "" {
+		problem, action := text.StreamDedup(r.Name, flag)
+		d.addFinding(api.Warning, problem, action)
 	}
 }
 
