@@ -29,7 +29,7 @@ func TestConfigCheckAsJSON(t *testing.T) {
 		p := newTestProgram()
 		p.check(t, "config check -o json "+file, status)
 		var got configCheck
-		expect.NoError(t, json.Unmarshal([]byte(p.out.String()), &got))
+		expect.NoError(t, json.Unmarshal(p.out.Bytes(), &got))
 		expect.Equal(t, file+": valid", got.Valid, status == exitDone)
 		expect.Equal(t, file+": has errors", len(got.Errors) > 0, !got.Valid)
 		expect.Equal(t, file+": has warnings", len(got.Warnings) > 0, got.Valid)

@@ -103,3 +103,12 @@ func TestWrongMovesAndRemovalsChangeNothing(t *testing.T) {
 		expect.Equal(t, arguments+": files are the same", maps.Equal(readTree(t), before), true)
 	}
 }
+
+func TestJoinKeepsTheOperatorsNameForANode(t *testing.T) {
+	t.Chdir(t.TempDir())
+	p := newTestProgram()
+	p.check(t, "cluster init a=10.0.0.1 b=10.0.0.2 c=10.0.0.3", exitDone)
+	write(t, "a/highlander.yml", strings.ReplaceAll(readTree(t)["a/highlander.yml"], "10.0.0.2", "b.example"))
+	p.check(t, "cluster init --move c=10.0.0.9", exitDone, "also lists b.example:6746")
+	expect.Equal(t, "join", strings.Join(configOfNode(t, "a").Cluster.Join, " "), "10.0.0.1:6746 b.example:6746 10.0.0.9:6746")
+}

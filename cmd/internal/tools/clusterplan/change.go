@@ -108,9 +108,9 @@ func followHost(address string, from, to Node) string {
 	return address
 }
 
-// updateJoin returns a cluster.join list with the changes of the plan. Addresses without a folder stay, because they
-// may belong to nodes that were set up by hand.
-func (p *Plan) updateJoin(listed []string) (join []string) {
+// updateJoin returns a cluster.join list with the moves and removals of the plan, and with all of required.
+// Addresses without a folder stay, because they may belong to nodes that were set up by hand.
+func (p *Plan) updateJoin(listed []string, required []Node) (join []string) {
 	add := func(address string) {
 		if !slices.Contains(join, address) {
 			join = append(join, address)
@@ -123,7 +123,7 @@ func (p *Plan) updateJoin(listed []string) (join []string) {
 			add(address)
 		}
 	}
-	for _, n := range slices.Concat(p.Existing, p.Added) {
+	for _, n := range required {
 		add(n.address)
 	}
 	return join

@@ -80,14 +80,9 @@ func Read(dir string) (*Plan, error) {
 		if _, err := os.Stat(filepath.Join(dir, name, name+".crt")); err != nil {
 			continue
 		}
-		file := filepath.Join(dir, name, NodeFile)
-		content, err := os.ReadFile(file)
+		content, cfg, err := readNodeFile(filepath.Join(dir, name, NodeFile))
 		if err != nil {
 			return nil, err
-		}
-		cfg, _, err := config.Parse(content)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", file, err)
 		}
 		address := cmp.Or(cfg.Cluster.AdvertiseAddress, cfg.Cluster.BindAddress)
 		n := Node{name, address, cfg.Web.ListenAddress, cfg.Node.Witness}
@@ -102,6 +97,18 @@ func Read(dir string) (*Plan, error) {
 		plan.joined = append(plan.joined, cfg.Cluster.Join...)
 	}
 	return plan, nil
+}
+
+func readNodeFile(path string) ([]byte, config.Config, error) {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return nil, config.Config{}, err
+	}
+	cfg, _, err := config.Parse(content)
+	if err != nil {
+		return nil, cfg, fmt.Errorf("%s: %w", path, err)
+	}
+	return content, cfg, nil
 }
 
 // hostName matches DNS names. It excludes characters that are special to a shell or scp.
@@ -223,7 +230,9 @@ func (p *Plan) SetDestinations(flag string, urls []string) error {
 
 // addresses returns cluster.join for the new nodes, without duplicates: the addresses that the existing nodes already
 // list there, and then the cluster address of every existing and added node.
-func (p *Plan) addresses() []string { return p.updateJoin(p.joined) }
+func (p *Plan) addresses() []string {
+	return p.updateJoin(p.joined, slices.Concat(p.Existing, p.Added))
+}
 
 const verifyComment = `
 # With this section on every node, the cluster verifies the storage daily, and refills the gaps that it has caused.

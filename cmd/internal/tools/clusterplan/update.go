@@ -3,7 +3,6 @@ package clusterplan
 import (
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -59,13 +58,9 @@ func (p *Plan) moveOf(name string) (move, bool) {
 // updateNodeFile returns the change to the configuration of n, if it needs one.
 func (p *Plan) updateNodeFile(n Node) ([]Update, error) {
 	path := filepath.Join(p.Dir, n.Name, NodeFile)
-	content, err := os.ReadFile(path)
+	content, cfg, err := readNodeFile(path)
 	if err != nil {
 		return nil, err
-	}
-	cfg, _, err := config.Parse(content)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	file := yamlText{text: string(content)}
 	byHand := "Set these keys:\n"
@@ -75,7 +70,10 @@ func (p *Plan) updateNodeFile(n Node) ([]Update, error) {
 			byHand += fmt.Sprintf("    %s: %q\n", s.key, s.value)
 		}
 	}
-	join := p.updateJoin(cfg.Cluster.Join)
+	join := p.updateJoin(cfg.Cluster.Join, p.arrivals()) // the operator may list the others under other names
+	if len(cfg.Cluster.Join) == 0 {
+		join = p.addresses()
+	}
 	if len(join) == 1 { // a single node starts its cluster only without cluster.join
 		join = nil
 	}
