@@ -9,7 +9,8 @@ const (
 	HeaderHighlander = "X-Highlander"
 
 	// HeaderBacklog in a probe asks which of the sender's samples are not delivered yet. In the response, it has their
-	// periods as JSON. Its name avoids the prefix X-Highlander-, because 1.8.0 reports unknown headers with that prefix.
+	// periods as JSON, such as [{"from":1798761600000,"to":1798762200000}].
+	// Its name avoids the prefix X-Highlander-, because 1.8.0 reports unknown headers with that prefix.
 	HeaderBacklog = "Highlander-Backlog"
 
 	// ProbeSeries is the metric name of the samples that highlander creates to test a destination.
