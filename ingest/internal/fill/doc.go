@@ -78,7 +78,7 @@
 //	targets.go   targets, and when each source has scraped them; step.go learns their intervals
 //	federation.go  federated targets, of which a healthy source leaves out scrapes
 //	endpoints.go targets whose `up` is shared by several endpoints
-//	place.go     to which target a series belongs
+//	place.go     to which target a series belongs; siblings.go searches the targets of one job and instance
 //	scrape.go    the scrapes of a target, and which series belong to them; whole.go checks that a scrape is whole
 //	values.go    checks the timestamps against the values of counters
 //	judge.go     the rules for scrapes; failures.go has the rules for failed scrapes
