@@ -25,6 +25,7 @@ var (
 	serversWarmUp  = flag.Duration("servers-warm-up", time.Minute, "how long the scenario servers runs before it measures")
 	serversRound   = flag.Duration("servers-round", 40*time.Second, "how long a round of the scenarios servers and disk lasts")
 	serverInterval = flag.Duration("servers-interval", 4*time.Second, "the scrape interval in these scenarios")
+	pairSeries     = flag.Int("servers-series", serverSeries, "series of the pair in the scenario servers")
 	captureDir     = flag.String("capture", "", "a directory for some requests of these scenarios, which benchmarks of fsm/wire can read")
 )
 
@@ -37,13 +38,13 @@ var externalLabels = map[string]string{"cluster": "production-eu-west-1", "prome
 const serversSettle = 45 * time.Second
 
 // pairCompetitors lists who receives the pair. The CPU time of the first is the base.
-func pairCompetitors(s *harness.Stage) []competitor {
+func pairCompetitors(s *harness.Stage, interval time.Duration) []competitor {
 	list := []competitor{
-		{name: "vmagent, deduplicating", share: 0.5, start: startDeduplicatingVMAgent},
+		{name: "vmagent, deduplicating", share: 0.5, start: startDeduplicatingVMAgent(interval)},
 		{name: "vmagent, forwarding both", share: 1, start: startVMAgent(false)},
-		{name: "standalone", share: 0.5, start: startNodes(1)},
+		{name: "standalone", share: 0.5, start: withTimerSlack(startNodes(1))},
 		{name: "standalone, " + lastRelease, share: 0.5, start: startNodes(1, asRelease(s, lastReleaseCommit))},
-		{name: "three nodes", share: 0.5, start: startNodes(3)},
+		{name: "three nodes", share: 0.5, start: withTimerSlack(startNodes(3))},
 		{name: "three nodes, " + lastRelease, share: 0.5, start: startNodes(3, asRelease(s, lastReleaseCommit))},
 	}
 	vmagent := harness.Debian(s, "vmagent", "victoria-metrics")
@@ -59,15 +60,17 @@ func pairCompetitors(s *harness.Stage) []competitor {
 const dedupFlag, dropLabelsFlag = "-streamAggr.dedupInterval", "-streamAggr.dropInputLabels"
 
 // startDeduplicatingVMAgent starts a vmagent that passes on one sample of the pair for each series and scrape interval.
-func startDeduplicatingVMAgent(s *harness.Stage, to *sink) system {
-	p, write := harness.StartVMAgent(s, to.url(), dedupFlag+"="+serverInterval.String(), dropLabelsFlag+"=prometheus_replica")
-	return system{write: write, processes: []*harness.Process{p}}
+func startDeduplicatingVMAgent(interval time.Duration) func(*harness.Stage, *sink) system {
+	return func(s *harness.Stage, to *sink) system {
+		p, write := harness.StartVMAgent(s, to.url(), dedupFlag+"="+interval.String(), dropLabelsFlag+"=prometheus_replica")
+		return system{write: write, processes: []*harness.Process{p}}
+	}
 }
 
 // measureRealPair lets two real Prometheus servers write to all competitors at the same time, and compares their CPU
 // time. The rounds follow each other in one run, so that they measure the steady state.
 func measureRealPair(s *harness.Stage, o options) {
-	list := o.chosen(pairCompetitors(s))
+	list := o.chosen(pairCompetitors(s, *serverInterval))
 	if len(list) == 0 {
 		s.Fatalf("-programs %q names none that can run in the scenario servers", o.programs)
 	}
@@ -80,7 +83,7 @@ func measureRealPair(s *harness.Stage, o options) {
 			systems[i] = c.start(s, sinks[i])
 			urls = append(urls, systems[i].write)
 		}
-		targets, pair := startExporters(s, serverSeries), startRelay(s, "pair", urls)
+		targets, pair := startExporters(s, *pairSeries), startRelay(s, "pair", urls)
 		queue := pair.queue(1)
 		servers := []*harness.Process{startServer(s, 0, targets, queue), startServer(s, 1, targets, queue)}
 		time.Sleep(*serversWarmUp)
@@ -97,20 +100,19 @@ func measureRealPair(s *harness.Stage, o options) {
 		time.Sleep(serversSettle)
 		sent := direct.countDistinct(s).distinct
 		fmt.Printf("two Prometheus servers with %d series every %s, %.0f samples/s; CPU against %s:\n",
-			serverSeries, *serverInterval, rate, list[0].name)
+			*pairSeries, *serverInterval, rate, list[0].name)
 		for i, c := range list {
 			fmt.Printf("  %-24s %s; %.3f cores; peak RSS %d MiB\n", c.name,
 				describeRatios(cores[i], cores[0]), medianOf(cores[i]), peakMiBOfEach(s, systems[i]))
-			if release := slices.IndexFunc(list, func(r competitor) bool { return r.name == c.name+", "+lastRelease }); release >= 0 {
-				fmt.Printf("    CPU against %s: %s, aim 0.93 for three nodes at 30 s\n",
-					lastRelease, describeRatios(cores[i], cores[release]))
+			if release := releaseOf(list, c); release >= 0 {
+				fmt.Printf("    CPU against %s: %s\n", lastRelease, describeRatios(cores[i], cores[release]))
 			}
 			checkShare(s, c, sinks[i].countDistinct(s), sent)
 			if systems[i].cluster != nil {
 				fmt.Printf("    while the servers ran: %s; in the end: %s\n", whileRunning[i], describeStandbyUse(systems[i]))
 			}
 		}
-		if want := 2 * serverSeries / serverInterval.Seconds(); rate < 0.9*want {
+		if want := 2 * float64(*pairSeries) / serverInterval.Seconds(); rate < 0.9*want {
 			s.Errorf("the servers sent %.0f samples/s, want %.0f: the machine is too busy for this scenario", rate, want)
 		}
 	})
