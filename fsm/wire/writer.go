@@ -1,13 +1,14 @@
 package wire
 
-import "slices"
+import (
+	"slices"
+	"sync"
+)
 
 // writer writes the series of scanned bodies into a new body. A new 2.0 body has symbols of its own: first the empty symbol, and none
 // twice.
 type writer struct {
-	series []byte  // the series and other fields of the new body
-	whole  []byte  // the new body before compression
-	stored []byte  // the new body after compression
+	bodyBuffers
 	labels []Label // labels of the series that is written
 
 	// The fields below are only for 2.0.
@@ -18,6 +19,30 @@ type writer struct {
 	mapped   []uint32          // references of the scanned body that have a value in remap
 	refs     []uint32          // references of the series or exemplar that is written
 	metadata []byte            // unknown fields in the metadata of the series that is written
+}
+
+// bodyBuffers are the large buffers of a writer. Each is about as large as the decoded body.
+type bodyBuffers struct {
+	series []byte // the series and other fields of the new body
+	whole  []byte // the new body before compression
+	stored []byte // the new body after compression
+}
+
+var sharedBuffers = sync.Pool{New: func() any { return new(bodyBuffers) }}
+
+// sharedBytesMax is the size of the largest bodyBuffers that are kept for another request.
+const sharedBytesMax = 16 << 20
+
+// borrowBuffers gives the writer shared buffers, until giveBack is called.
+func (w *writer) borrowBuffers() (giveBack func()) {
+	shared := sharedBuffers.Get().(*bodyBuffers)
+	w.bodyBuffers, *shared = *shared, w.bodyBuffers
+	return func() {
+		w.bodyBuffers, *shared = *shared, w.bodyBuffers
+		if cap(shared.series)+cap(shared.whole)+cap(shared.stored) <= sharedBytesMax {
+			sharedBuffers.Put(shared)
+		}
+	}
 }
 
 func (w *writer) reset() {

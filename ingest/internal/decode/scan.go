@@ -16,7 +16,7 @@ func (r *Request) Decode() error {
 		return nil
 	}
 	s := scans.Get().(*Scan)
-	s.decoded = r.Budget.NewBuffer()
+	s.decoded = Buffer{Bytes: s.decoded.Bytes[:0], budget: r.Budget}
 	r.Scan = s
 	err := s.decompress(r)
 	if err == nil {
@@ -39,8 +39,8 @@ func (r *Request) Release() {
 // Scan is a decoded body with the results of scanning it. Its memory is reused after Release.
 type Scan struct {
 	wire.Request
-	decoded *Buffer
-	isLarge bool // true if Budget.large counts this scan
+	decoded Buffer // not from NewBuffer, whose buffers would all grow to the size of decoded bodies
+	isLarge bool   // true if Budget.large counts this scan
 	hashes  []uint64
 }
 
@@ -131,12 +131,11 @@ const scanPooledMax = 8 << 20
 // release returns the scan's memory to the budget, and the scan to the pool. A very large scan is left to the garbage
 // collector, because pooled memory is not charged to the budget.
 func (s *Scan) release() {
-	isHuge := s.decoded.charged > scanPooledMax
-	s.decoded.Release()
-	if isHuge {
+	s.decoded.budget.used.Add(-s.decoded.charged)
+	if s.decoded.charged > scanPooledMax {
 		return
 	}
 	s.Reset()
-	s.decoded, s.hashes = nil, s.hashes[:0]
+	s.hashes = s.hashes[:0]
 	scans.Put(s)
 }
