@@ -38,6 +38,7 @@ func checkBody(t rapid.TB, raw []byte, p wire.Protocol) {
 	expect.NoError(t, plain.Scan(raw, p, wire.Labels{}))
 	checkParts(t, &plain, all.accepted(&plain), wire.Labels{}, 0)
 	checkRelabel(t, &r, all)
+	checkFilter(t, &plain, all)
 	checkMerge(t, p, raw, raw)
 	if p == wire.V2 {
 		checkToV1(t, &r, all)
@@ -328,7 +329,7 @@ func checkRelabel(t rapid.TB, r *wire.Request, all *reference) {
 		s.labels = append(slices.Clone(s.labels), added)
 		return true
 	})
-	out, n, err := r.Relabel(nil, func(l []wire.Label) ([]wire.Label, bool) {
+	out, n, err := r.Relabel(nil, nil, func(l []wire.Label) ([]wire.Label, bool) {
 		if drop(l) {
 			return l[:0], len(l)%2 == 0 // either means that the series is dropped
 		}
@@ -341,6 +342,30 @@ func checkRelabel(t rapid.TB, r *wire.Request, all *reference) {
 	if contentsOf(wire.Labels{}, got) != contentsOf(wire.Labels{}, left) ||
 		slices.ContainsFunc(got.series, func(s referenceSeries) bool { return !isCanonical(s.labels) }) {
 		t.Fatalf("relabelled to %+v, expected %+v", got, left)
+	}
+}
+
+// checkFilter drops series by their numbers, and changes no label.
+func checkFilter(t rapid.TB, r *wire.Request, all *reference) {
+	t.Helper()
+	isDropped, names, dropped := make([]bool, len(r.Series)), r.LabelValues(nil, "__name__"), uint64(0)
+	for i := range r.Series {
+		if r.Series[i].Reason == "" && names[i] != r.MetricName(i) {
+			t.Fatalf("series %d has the name %q, want %q", i, names[i], r.MetricName(i))
+		}
+		isDropped[i] = len(names[i])%2 == 0
+	}
+	left := all.accepted(r).filter(func(_ int, s *referenceSeries) bool {
+		name := s.labels[slices.IndexFunc(s.labels, func(l wire.Label) bool { return l.Name == "__name__" })].Value
+		if len(name)%2 == 0 {
+			dropped += s.counts().Samples()
+		}
+		return len(name)%2 != 0
+	})
+	out, n, err := r.Relabel(nil, isDropped, nil)
+	expect.NoError(t, err)
+	if got := decoded(t, out, r.Protocol); n != dropped || contentsOf(wire.Labels{}, got) != contentsOf(wire.Labels{}, left) {
+		t.Fatalf("%d samples dropped and %+v left, expected %d and %+v", n, got, dropped, left)
 	}
 }
 

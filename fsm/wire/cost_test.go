@@ -154,7 +154,7 @@ func checkCost(t *testing.T, raw []byte, p wire.Protocol) {
 		step("merge", func() error { _, err := merges[p](nil, part.Body, part.Body); return err })
 		step("scan an entry", func() error { return again.Scan(entry, p, wire.Labels{}) })
 		step("relabel", func() error {
-			_, _, err := again.Relabel(nil, func(l []wire.Label) ([]wire.Label, bool) { return l, true })
+			_, _, err := again.Relabel(nil, nil, func(l []wire.Label) ([]wire.Label, bool) { return l, true })
 			return err
 		})
 		step("hash", func() error {

@@ -38,6 +38,19 @@ func appendLabel(dst []byte, l Label) []byte {
 	return appendText(appendText(dst, 1, l.Name), 2, l.Value)
 }
 
+// appendSeriesV1 appends a 1.0 series. rest has its encoded fields besides the labels.
+func appendSeriesV1(dst []byte, labels []Label, rest []byte) []byte {
+	size := len(rest)
+	for i := range labels {
+		size += 1 + protowire.SizeBytes(sizeOfText(labels[i].Name)+sizeOfText(labels[i].Value))
+	}
+	dst = appendTag(dst, requestSeriesV1, size)
+	for _, l := range labels {
+		dst = appendLabel(dst, l)
+	}
+	return append(dst, rest...)
+}
+
 // sizeOfText returns how many bytes appendText appends.
 func sizeOfText(text string) int {
 	if text == "" {
