@@ -408,6 +408,9 @@ func checkToV1(t rapid.TB, r *wire.Request, all *reference) {
 	}
 	got := decoded(t, out, wire.V1)
 	v1 := scanned(t, out, wire.V1, wire.Labels{})
+	var indexed wire.Request // egress only indexes the result
+	expect.NoError(t, indexed.Index(out))
+	expect.Equal(t, "counts of the index", indexed.Counts, v1.Counts)
 	var hashes []uint64
 	want := all.filter(func(i int, s *referenceSeries) bool {
 		if r.Series[i].Reason != "" || s.isGone() {

@@ -12,13 +12,18 @@ func ToV1(dst, rawV2 []byte) ([]byte, error) {
 	if err := r.Scan(rawV2, V2, Labels{}); err != nil {
 		return nil, err
 	}
+	return r.AsV1(dst), nil
+}
+
+// AsV1 is ToV1 for a 2.0 body that is already scanned.
+func (r *Request) AsV1(dst []byte) []byte {
 	c := converter{r: r, out: dst[:0], families: make(map[string]bool)}
 	for i := range r.Series {
 		if r.isWritten(i) {
 			c.writeSeries(i)
 		}
 	}
-	return c.out, nil
+	return c.out
 }
 
 // converter writes the series of a 2.0 body in the format of 1.0.
