@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 )
 
 // ErrOverloaded means that the budget has no room now.
@@ -16,14 +18,20 @@ var ErrOverloaded = errors.New("too many bytes in flight; try again")
 type Budget struct {
 	used  atomic.Int64
 	max   atomic.Int64
-	large atomic.Int32 // number of scans that take more than largeScanBytes
+	large atomic.Int32        // number of scans that take more than largeScanBytes
+	turns *semaphore.Weighted // see Request.DecodeInTurn
 
 	mu       sync.Mutex
 	arriving list.List // bodies that are being read (type arrivingBody), in the order in which they began
 }
 
-// SetMax sets the limit in bytes.
-func (b *Budget) SetMax(bytes int64) { b.max.Store(bytes) }
+// SetMax sets the limit in bytes. The first call must precede all other uses.
+func (b *Budget) SetMax(bytes int64) {
+	if b.turns == nil {
+		b.turns = semaphore.NewWeighted(turnBytesMax)
+	}
+	b.max.Store(bytes)
+}
 
 // Used returns the bytes that are reserved.
 func (b *Budget) Used() int64 { return b.used.Load() }

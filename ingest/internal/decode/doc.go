@@ -4,6 +4,7 @@
 //	budget.go       Budget and Buffer: memory is reserved before it is allocated
 //	request.go      Request: the body of one source, with its id
 //	scan.go         Request.Decode, and Scan, its result
+//	turn.go         how many new requests are decoded at once
 //	rejections.go   the bad series of a scan, by reason
 //	in_order.go     InOrder: many bodies on all cores, used in their order
 //

@@ -33,7 +33,7 @@ const dividedAtOnce = 16
 // admitByLabels reads the source of a request from the labels of its series, and processes the request. A body with a
 // single valid source is processed as it is, and any other body with series is divided by source.
 func (r *Router) admitByLabels(ctx context.Context, rq *Request) (Answer, error) {
-	if err := rq.Decode(); err != nil {
+	if err := rq.DecodeInTurn(ctx); err != nil {
 		return Answer{}, err
 	}
 	switch len(rq.Scan.Identities) {
@@ -217,6 +217,7 @@ func (r *Router) admitParts(ctx context.Context, parts []Request) []Answer {
 				}
 				<-places
 			}()
+			parts[i].isPart = true
 			a, err := r.Admit(ctx, &parts[i])
 			if err != nil {
 				a = AnswerFor(err)

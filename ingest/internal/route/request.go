@@ -27,6 +27,7 @@ type Request struct {
 
 	seen         *tracker.Source // the tracker's observations of the source
 	isCut        bool            // Merger.Write may have taken samples out of its scan
+	isPart       bool            // it is one of the requests into which a body was divided
 	countedBytes int             // its size in the rate of its source
 }
 
