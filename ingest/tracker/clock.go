@@ -116,6 +116,7 @@ func (g *group) hearWitnesses() {
 // jumpTo sets the group's time, and forgets all that was measured against the old one.
 func (g *group) jumpTo(present time.Time) {
 	g.clock = groupClock{shown: present, at: g.deps.Now(), jumps: g.clock.jumps + 1}
+	g.Tracker.jumps++
 	g.delivered = deliveryEstimate{}
 	limit := present.Add(fsm.FutureMax).UnixMilli()
 	for _, s := range g.sources {
@@ -190,6 +191,13 @@ type GroupClock struct {
 	Reached time.Time
 	// IsHeard says that a source sends, and ConfirmsNode that one agrees with the node.
 	IsHeard, ConfirmsNode bool
+}
+
+// Jumps returns how often the present times of all groups have jumped.
+func (t *Tracker) Jumps() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.jumps
 }
 
 // Clock returns the present time of a group.

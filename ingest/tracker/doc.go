@@ -5,6 +5,7 @@
 //
 //	measures.go   estimates intervals and rates, and finds recent minima
 //	repeats.go    keeps repeated requests out of the rates
+//	calm.go       says for which groups the switchover rule need not be asked
 //	clock.go      finds each group's present time from its witnesses, and with it the sample times that are believed
 //	gap.go        finds a silence of the current source in its sample times
 //	targets.go    keeps the comparison of the sources' targets, which the table for fills has made

@@ -130,6 +130,7 @@ func (s *Source) removeFromTracker() {
 	g.forgetPaths(fsm.ServerOf(s.Name))
 	if len(g.sources) == 0 {
 		delete(g.groups, g.id)
+		g.sorted = nil
 	}
 	g.Tracker.sources--
 	own := g.tenants[g.id.Tenant]

@@ -53,6 +53,7 @@ type Source struct {
 	sampled           servers // any series of its first requests; see NoteSeries
 	replicas          replicaValues
 	metadata          metadataStreak
+	hasPaused         bool // for a second before its last request
 	overlap           overlapCheck
 }
 
@@ -66,12 +67,21 @@ func (s *Source) noteRequest(r Request, now time.Time) {
 		s.steadySince, s.freshSince, s.resumedAt = now, time.Time{}, 0
 	}
 	s.acceptingAtLast = s.group.accepting
+	s.hasPaused = now.Sub(s.pace.last) >= time.Second
 	s.pace.noteRequest(now)
 	s.metadata.noteRequest()
 	s.group.longestKnown = false
+	s.group.wake()
 	s.weight, s.unnamed, s.neverCurrent = r.Weight, r.Unnamed, r.NeverCurrent
 	s.mayGiveUp = r.MayGiveUp
 	s.sender = r.Sender
+}
+
+// IsOneOfMany reports whether there are many sources, and this one has nothing queued, as its pause shows.
+func (s *Source) IsOneOfMany(many int) bool {
+	s.group.mu.Lock()
+	defer s.group.mu.Unlock()
+	return s.hasPaused && s.group.Tracker.sources >= many
 }
 
 // NeedsBodyCheck says whether the next body of a standby must be decoded, to see how new its samples are. That is so about twice in the
@@ -107,6 +117,7 @@ func (s *Source) NoteCounts(c wire.Counts, ups Ups, bytes int) {
 	g := s.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	g.wake()
 	s.readable = true
 	s.flow.noteSamplesPerByte(c.Samples(), bytes, g.deps.Now())
 	if c.Samples() == 0 {

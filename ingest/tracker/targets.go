@@ -1,6 +1,7 @@
 package tracker
 
 import (
+	"maps"
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
@@ -24,6 +25,9 @@ func (t *Tracker) NoteTargets(id fsm.GroupID, epoch uint64, standbys map[string]
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if g := t.groups[id]; g != nil {
+		if !maps.Equal(g.targets.standbys, standbys) {
+			g.wake()
+		}
 		g.targets = comparedTargets{epoch, standbys}
 	}
 }

@@ -101,6 +101,12 @@ func (t *Table) mayHaveDueSamples(horizon Horizon) bool {
 	return false
 }
 
+// HasWork reports whether Release may do anything at this horizon.
+func (t *Table) HasWork(horizon Horizon) bool {
+	hasPostponed := len(t.own.requests)+len(t.own.series) > 0
+	return t.sweepAt != 0 || hasPostponed || t.holdsUndelayed() || t.mayHaveDueSamples(horizon)
+}
+
 // holdsUndelayed reports whether the table holds samples that need not wait for the current source, because they come
 // from a source without a replica or from another address of the current source. Release must then visit all series
 // with held samples, whether or not they are due.

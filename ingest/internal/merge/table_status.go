@@ -10,8 +10,8 @@ import (
 	"github.com/highlander-io/highlander/ingest/tracker"
 )
 
-// ticksToCompare is the number of ticks between two comparisons of the sources.
-const ticksToCompare = 2
+// compareInterval is the shortest time between two comparisons of the sources.
+const compareInterval = time.Second
 
 // FillStatus is the status of the leader's table of series for a group with a standby.
 type FillStatus struct {
@@ -85,6 +85,7 @@ func (u *upkeep) compare() {
 	status := FillStatus{Series: g.table.Series(), IsFull: g.table.IsFull()}
 	status.SlowestJob, status.SlowestInterval = g.table.SlowestJob()
 	var replicas []string
+	u.isHealthy = false
 	horizon, hasHorizon := u.horizon()
 	switch {
 	case !u.isFilling(g.id):
@@ -99,10 +100,12 @@ func (u *upkeep) compare() {
 		status.Withheld = g.table.Withheld()
 		status.IsWithholding = status.Withheld.Periods >= withheldPeriods
 		comparisons := g.table.Compare(horizon.Usual)
+		u.comparedUpTo = horizon.Usual
 		u.deps.Tracker.NoteTargets(g.id, g.epoch, forSwitchovers(comparisons))
 		u.describe(comparisons, &status)
 		u.hasReplicas = g.table.HasReplicas()
 		replicas = replicasAmong(comparisons)
+		u.isHealthy = len(replicas) == len(comparisons) && slices.Equal(replicas, g.replicas)
 		u.cutOffs.forgetOfReplicas(g.id, replicas)
 		disordered := g.table.Disordered(horizon.Usual)
 		status.DisorderedTargets = disordered.Count

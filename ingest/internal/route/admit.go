@@ -41,6 +41,7 @@ func (r *Router) bufferOrWrite(ctx context.Context, rq *Request) (a Answer, err 
 	if err = r.deps.GroupGate(rq.From.Group); err != nil { // also for a standby: it would get ahead, take over and be backfilled
 		return a, err
 	}
+	awaitOthers(rq)
 	if len(rq.Ignored) > 0 {
 		r.ignored.note(rq, r.deps.Now())
 	}
@@ -97,7 +98,7 @@ func (r *Router) admitStandby(ctx context.Context, rq *Request) (Answer, error) 
 func (r *Router) buffer(ctx context.Context, rq *Request, store func() error) (a Answer, err error) {
 	if rq.Scan == nil && (rq.seen.NeedsBodyCheck() || rq.Protocol == wire.V2) { // the answer to a remote write 2.0 request needs counts, which only the decoded body has
 		r.deps.StandbysDecoded.Inc()
-		if err = rq.Decode(); err != nil {
+		if err = rq.DecodeInTurn(ctx); err != nil {
 			return a, err
 		}
 	}
@@ -135,7 +136,7 @@ func (r *Router) admitCurrent(ctx context.Context, rq *Request, epoch uint64) (A
 	}
 	turn, err := merger.AwaitTurn(ctx, &rq.Request, epoch) // it returns at once, unless the group has just switched over
 	if err == nil {
-		err = rq.Decode()
+		err = rq.DecodeInTurn(ctx)
 	}
 	switch {
 	case err != nil, !rq.Scan.HasContent():
