@@ -1,6 +1,9 @@
 package status
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -16,7 +19,7 @@ import (
 func TestAdminWeightIsNewerThanTheLeadersView(t *testing.T) {
 	r := Reporter{deps: Deps{Ingest: new(ingest.Handler), Now: time.Now}} // it has heard no source
 	weight, id := uint64(8), fsm.GroupID{Name: "prod"}
-	r.view.Store(newView([]api.GroupStatus{{Name: "prod", Sources: []api.SourceStatus{{Name: "b", State: "standby"}}}}, nil, nil))
+	r.view.Store(newView([]observedGroup{{Name: "prod", Sources: []api.SourceStatus{{Name: "b", State: "standby"}}}}, nil, nil))
 	sources := r.SourceStatus(fsm.Group{ID: id, Sources: []fsm.Source{{Name: "b", AdminWeight: &weight}}})
 	if len(sources) != 1 || sources[0].Weight != weight || sources[0].State != "standby" {
 		t.Errorf("%+v, want a standby of weight %d", sources, weight)
@@ -26,12 +29,12 @@ func TestAdminWeightIsNewerThanTheLeadersView(t *testing.T) {
 func TestMissedScrapesAddUpAcrossLeaders(t *testing.T) {
 	r := Reporter{deps: Deps{Ingest: new(ingest.Handler), Now: time.Now}}
 	id := fsm.GroupID{Name: "prod"}
-	r.view.Store(newView([]api.GroupStatus{{Name: "prod", MissedScrapes: 40}}, nil, nil))
+	r.view.Store(newView([]observedGroup{{Name: "prod", MissedScrapes: 40}}, nil, nil))
 	for _, step := range []struct{ ofTable, want uint64 }{{0, 40}, {3, 43}, {3, 43}, {5, 45}, {1, 46}} { // the last table is new
 		tables := []ingest.FillStatus{{Group: id, MissedScrapes: step.ofTable}}
 		groups := r.groupStatus([]fsm.Group{{ID: id, Current: "a"}}, tables)
 		expect.Equal(t, "missed scrapes", groups[0].MissedScrapes, step.want)
-		view := newView(groups, nil, nil)
+		view := newView([]observedGroup{observedPart(&groups[0])}, nil, nil)
 		view.recordCounted(tables)
 		r.view.Store(view)
 	}
@@ -66,5 +69,28 @@ func TestNewLeaderDoesNotDateAStandbyBackToWhenItWasCurrent(t *testing.T) {
 		"the current source":              {"a", 590_000, 590_000},
 	} {
 		expect.Equal(t, name, newestSampleOf(group, tt.source, tt.seen, timeOf(600_000)).UnixMilli(), tt.want)
+	}
+}
+
+// 10,000 groups with 64 switchovers each would take 200 MB, and clients read at most 64 MiB.
+func TestStatusOfManyAgedGroupsFitsIntoAResponse(t *testing.T) {
+	expect.Slow(t)
+	r := Reporter{deps: Deps{Ingest: new(ingest.Handler), Now: time.Now}}
+	history := make([]fsm.PastSwitchover, fsm.HistoryMax)
+	for i := range history {
+		history[i] = fsm.PastSwitchover{At: 1e12, Epoch: uint64(i + 1), From: "prometheus-0", To: "prometheus-1", Boundary: 1e12}
+	}
+	for count, want := range map[int]int{700: fsm.HistoryMax, 10_000: 5} {
+		groups := make([]fsm.Group, count)
+		for i := range groups {
+			groups[i] = fsm.Group{ID: fsm.GroupID{Name: fmt.Sprint("site-", i)}, Current: "prometheus-1", History: history}
+			groups[i].Sources = []fsm.Source{{Name: "prometheus-0"}, {Name: "prometheus-1"}}
+		}
+		document, response := api.Document{Groups: r.groupStatus(groups, nil)}, httptest.NewRecorder()
+		api.Respond(response, http.StatusOK, document)
+		shown := document.Groups[0].Switchovers
+		expect.Equal(t, "switchovers of a group", len(shown), want)
+		expect.Equal(t, "epoch of the last one", shown[len(shown)-1].Epoch, fsm.HistoryMax)
+		expect.Equal(t, "whether the response is below 48 MiB", response.Body.Len() < 48<<20, true)
 	}
 }
