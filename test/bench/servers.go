@@ -42,9 +42,9 @@ func pairCompetitors(s *harness.Stage, interval time.Duration) []competitor {
 	list := []competitor{
 		{name: "vmagent, deduplicating", share: 0.5, start: startDeduplicatingVMAgent(interval)},
 		{name: "vmagent, forwarding both", share: 1, start: startVMAgent(false)},
-		{name: "standalone", share: 0.5, start: withTimerSlack(startNodes(1))},
+		{name: "standalone", share: 0.5, start: startNodes(1)},
 		{name: "standalone, " + lastRelease, share: 0.5, start: startNodes(1, asRelease(s, lastReleaseCommit))},
-		{name: "three nodes", share: 0.5, start: withTimerSlack(startNodes(3))},
+		{name: "three nodes", share: 0.5, start: startNodes(3)},
 		{name: "three nodes, " + lastRelease, share: 0.5, start: startNodes(3, asRelease(s, lastReleaseCommit))},
 	}
 	vmagent := harness.Debian(s, "vmagent", "victoria-metrics")

@@ -4,13 +4,10 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
@@ -20,7 +17,6 @@ var (
 	groupSeries  = flag.Int("group-series", 200, "series of each of these pairs")
 	steadyWarmUp = flag.Duration("steady-warm-up", 35*time.Second, "how long steady and groups run before they measure")
 	steadyRound  = flag.Duration("steady-round", 15*time.Second, "how long a round of steady and groups lasts")
-	timerSlack   = flag.Duration("timer-slack", 0, "the timer slack of this build in steady, groups and servers; needs root")
 )
 
 // groupInterval is the scrape interval of the small pairs.
@@ -96,24 +92,5 @@ func (p *pairServer) sendLive(ctx context.Context, s *harness.Stage, urls []stri
 		case <-time.After(time.Until(due)):
 			sendToAll(s, urls, p.nextBody(s, samples))
 		}
-	}
-}
-
-// withTimerSlack gives the processes of a competitor the slack of the flag -timer-slack, as TimerSlackNSec= does.
-func withTimerSlack(start func(*harness.Stage, *sink) system) func(*harness.Stage, *sink) system {
-	if *timerSlack == 0 {
-		return start
-	}
-	return func(s *harness.Stage, to *sink) system {
-		sys := start(s, to)
-		for _, p := range sys.processes {
-			threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", p.PID()))
-			expect.NoError(s, err)
-			for _, thread := range threads { // later threads inherit it
-				file := filepath.Join("/proc", filepath.Base(thread), "timerslack_ns")
-				expect.NoError(s, os.WriteFile(file, fmt.Append(nil, timerSlack.Nanoseconds()), 0))
-			}
-		}
-		return sys
 	}
 }

@@ -55,6 +55,17 @@ func TestNodeFollowsMemoryLimitWithoutRestart(t *testing.T) {
 	}
 }
 
+// The node sets the slack itself, which the unit's restrictions must allow.
+func TestNodeHasItsTimerSlackUnderSystemd(t *testing.T) {
+	harness.OnlyForRelease(t)
+	m := newMachine(t)
+	m.install(first)
+	m.run("systemctl", "start", "highlander")
+	m.waitJournal("highlander", "node started")
+	slacks := m.shell(`ls /proc/$(systemctl show -P MainPID highlander)/task | xargs -I% cat /proc/%/timerslack_ns | sort -u`)
+	expect.Equal(t, "the timer slack of all threads", slacks, "1000000\n")
+}
+
 // checkSharedFiles requires that every user can read the files that the manual tells operators to load.
 func (m *machine) checkSharedFiles() {
 	m.t.Helper()
