@@ -100,7 +100,12 @@ func TestCheckOfFilesAsPeopleTypeThem(t *testing.T) {
 		write(t, filepath.Join(dir, name), content)
 	}
 	const two = "remote_write: [{name: old, url: 'http://x/w'}, {name: new, url: 'http://x/w', %s}]"
+	const teams = "web: {config_file: comment.yml, permissions: [{users: [alice], tenants: ['%s']}]}\nremote_write:\n" +
+		"- {name: a, url: 'http://x/w', headers: {X-Scope-OrgID: a}, write_relabel_configs: [{action: keep, source_labels: [team], regex: a}]}\n" +
+		"- {name: b, url: 'http://x/w', headers: {X-Scope-OrgID: b}, write_relabel_configs: [{action: drop, source_labels: [team], regex: a}]}"
 	for _, tt := range [][2]string{
+		{fmt.Sprintf(teams, "a"), "h.yml:4: remote_write[1].headers: labels decide whether a series goes to a or to b"},
+		{fmt.Sprintf(teams, "*"), ""},
 		{"storage: {max_bytes: 30}", "warning: h.yml:1: storage.max_bytes: 30 bytes cannot hold a log; is a unit missing"},
 		{fmt.Sprintf(two, ""), "url: new has the same URL as old, so the storage gets each sample twice"},
 		{fmt.Sprintf(two, "headers: {X-Scope-OrgID: b}"), ""},
