@@ -48,3 +48,42 @@ func TestGapIsRefilledAtEachDestinationWithoutFlags(t *testing.T) {
 	}
 	expectOutput(t, node.Command("status"), 0, "lts is verified from", "second is verified from")
 }
+
+// The storage of the first destination cannot be queried at first, so the same command has to continue there.
+func TestOneRefillRestoresAGapForEveryTeam(t *testing.T) {
+	harness.OnlyForRelease(t)
+	t.Parallel()
+	storages := []storage{startPrometheusStorage(t), startPrometheusStorage(t), startPrometheusStorage(t)}
+	team := func(name string, s storage, action, instances string) harness.Map {
+		destination := s.queryableAs(name)
+		destination["write_relabel_configs"] = []harness.Map{{"action": action, "source_labels": []string{"instance"}, "regex": instances}}
+		return destination
+	}
+	rest, shop := team("lts", storages[0], "drop", "app-[12]"), team("shop", storages[1], "keep", "app-1")
+	search := team("search", storages[2], "keep", "app-2")
+	// A destination inherits no gap from before it was added, so the node adds them while its clock is three hours behind.
+	cluster := harness.NewCluster(t, 1, rest, shop, search)
+	node, clock := cluster.Nodes[0], filepath.Join(t.TempDir(), "clock")
+	node.Seams = []string{"clock=" + clock}
+	expect.NoError(t, os.WriteFile(clock, []byte("-10800"), 0o600))
+	r := newRigWithPast(t, storages[0], cluster)
+	r.WaitDrained("search")
+	expect.NoError(t, os.WriteFile(clock+".next", []byte("0"), 0o600), os.Rename(clock+".next", clock))
+	node.Set("verify", "prometheus", []string{r.a.url, r.b.url})
+	rest["verify"] = harness.Map{"query_url": storages[0].query + "/mistyped"}
+	node.SetDestinations(rest, shop, search)
+	node.Reload()
+	r.deliverWithListedGap()
+	r.waitGapListed()
+
+	expectOutput(t, node.Command("refill", "--gap", "1", "--yes=false"), 1, "what is missing from search.", "Nothing was changed")
+	expectOutput(t, node.Command("refill", "--gap", "1", "--yes"), 1, "samples to shop", "samples to search", "not complete at lts")
+	rest["verify"] = harness.Map{"query_url": storages[0].query}
+	node.SetDestinations(rest, shop, search)
+	node.Reload()
+	expectOutput(t, node.Command("refill", "--gap", "1", "--yes", "--output", "json"), 0, `"destination": "lts"`, `"result": "complete"`)
+	expect.Equal(t, "the gaps", r.listedGaps(), "closed closed closed")
+	for _, r.storage = range storages {
+		r.waitCount("work_total", scrapes)
+	}
+}
