@@ -333,20 +333,15 @@ func TestStatusNotesFilteredDestinationAndPassesItsCheck(t *testing.T) {
 	a.check(t, "status --check", exitDone, "lts has received no samples for 5m")
 }
 
-func TestForgetSaysWhatARenamedDestinationGets(t *testing.T) {
-	for accepted, want := range map[uint64]string{
-		70: "lts has the same URL, and gets all samples of this backlog too.",
-		50: "lts has the same URL, but does not get the oldest 20 samples of this backlog.",
-	} {
-		a := newFakeAdmin(t)
-		a.answers["GET /v1/status"] = api.Document{Destinations: []api.DestinationStatus{
-			{Name: "lts", URL: "http://vm/write", Samples: api.DestinationSamples{Accepted: accepted}},
-			{Name: "old", URL: "http://vm/write", Backlog: api.Backlog{Samples: 70}},
-		}}
-		_, out, errOut := a.do("destination", "forget", "old")
-		if !strings.Contains(out+errOut, want) {
-			t.Errorf("got %q, want %q", out+errOut, want)
-		}
+func TestForgetPromisesNothingOfADestinationWithTheSameURL(t *testing.T) {
+	a := newFakeAdmin(t)
+	a.answers["GET /v1/status"] = api.Document{Destinations: []api.DestinationStatus{
+		{Name: "shop", URL: "http://vm/write", Samples: api.DestinationSamples{Accepted: 70}},
+		{Name: "search", URL: "http://vm/write", Backlog: api.Backlog{Samples: 70}},
+	}}
+	_, out, errOut := a.do("destination", "forget", "search")
+	if got := strings.Join(strings.Fields(out+errOut), " "); !strings.Contains(got, "search never gets them.") {
+		t.Errorf("got %q", got)
 	}
 }
 

@@ -61,7 +61,7 @@ func dropBacklog(op, done string) func(*invocation) error {
 			if d.Name != command.Name || d.Backlog.Samples+d.Samples.DeadLetter == 0 {
 				continue // no question is needed: an empty backlog loses nothing, and the node reports a wrong name
 			}
-			if err := c.confirm("%s", describeLoss(&d, command, doc.Destinations)); err != nil {
+			if err := c.confirm("%s", describeLoss(&d, command)); err != nil {
 				return err
 			}
 		}
@@ -77,31 +77,15 @@ func dropBacklog(op, done string) func(*invocation) error {
 }
 
 // describeLoss says which samples the destination will never get if the command is carried out.
-func describeLoss(d *api.DestinationStatus, command api.DestinationChange, all []api.DestinationStatus) string {
+func describeLoss(d *api.DestinationStatus, command api.DestinationChange) string {
 	backlog := fmt.Sprintf("%s (%s)", text.Count(d.Backlog.Samples, "sample"), text.Size(d.Backlog.Bytes))
 	switch {
 	case command.Op == "forget":
-		return fmt.Sprintf("This drops the backlog of %s, %s, and its dead letters with %s. %s",
-			d.Name, backlog, text.Count(d.Samples.DeadLetter, "sample"), describeOtherCopy(d, all))
+		return fmt.Sprintf("This drops the backlog of %s, %s, and its dead letters with %s. %[1]s never gets them.",
+			d.Name, backlog, text.Count(d.Samples.DeadLetter, "sample"))
 	case command.To > 0:
 		return fmt.Sprintf("This drops the backlog of %s up to entry %d, at most %s. %[1]s never gets them.", d.Name, command.To, backlog)
 	default:
 		return fmt.Sprintf("This drops the backlog of %s, %s. %[1]s never gets them.", d.Name, backlog)
 	}
-}
-
-// describeOtherCopy tells the operator whether the storage gets a destination's backlog anyway, because the destination was renamed.
-func describeOtherCopy(d *api.DestinationStatus, all []api.DestinationStatus) string {
-	for i := range all {
-		other := &all[i]
-		missing := api.MissedAfterRename(d.Backlog.Samples, other.Samples.Accepted, other.Samples.Replayed)
-		if other.Name == d.Name || other.URL != d.URL || missing == d.Backlog.Samples {
-			continue
-		}
-		if missing > 0 {
-			return fmt.Sprintf("%s has the same URL, but does not get the oldest %s of this backlog.", other.Name, text.Count(missing, "sample"))
-		}
-		return fmt.Sprintf("%s has the same URL, and gets all samples of this backlog too.", other.Name)
-	}
-	return d.Name + " never gets them."
 }
