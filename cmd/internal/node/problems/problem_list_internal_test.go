@@ -182,3 +182,23 @@ func TestNewLeaderResolvesNoProblemThatItCannotHaveFoundYet(t *testing.T) {
 	m.since(t, after(0))
 	m.logged(t, "resolved after 2m10s: fixed")
 }
+
+func TestProblemBeginsAnewWhenItsEffectChanges(t *testing.T) {
+	m := newLoggedList()
+	observe := func(from, to int, effect string) {
+		for second := from; second < to; second++ {
+			found := api.Problem{Kind: api.KindDiskShort, Subject: "n1", Effect: effect, Text: diskShortText(effect, "n1")}
+			m.Update([]api.Problem{found}, after(second), false)
+			m.write(after(second), func(api.Problem) bool { return true })
+		}
+	}
+	observe(0, 60, api.DataAtRisk)
+	observe(60, 90, api.WritesRejected)
+	m.since(t, after(60))
+	observe(90, 91, api.DataAtRisk) // a log at its limit has room now and then
+	observe(91, 120, api.WritesRejected)
+	m.since(t, after(60))
+	lines := m.lines.String()
+	expect.Equal(t, lines, strings.Count(lines, "writes are rejected"), 1)
+	expect.Equal(t, lines, strings.Count(lines, "\n"), 2)
+}
