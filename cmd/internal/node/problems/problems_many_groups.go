@@ -40,12 +40,14 @@ func reportTogether(found []api.Problem, subject string, report func(api.Problem
 		}
 		return
 	}
+	const forgetAdvice = "`highlander source list` shows the silent sources. " +
+		"For each one that is permanently gone: `highlander source forget GROUP SOURCE`"
 	all := api.Problem{
 		Subject: subject, Text: fmt.Sprintf("%s have no standby: each has only one source that is sending", text.Count(len(found), "group")),
-		Action: "Look for a common cause, such as the network or a load balancer. `highlander source list` shows the silent " +
-			"sources. For each one that is permanently gone: `highlander source forget GROUP SOURCE`",
+		Action: "Look for a common cause, such as the network or a load balancer. " + forgetAdvice,
 	}
 	if subject == subjectSilent {
+		all.Action = connectionAdvice + forgetAdvice
 		all.Text = fmt.Sprintf("%s have stopped sending: all their sources are silent", text.Count(len(found), "group"))
 	}
 	var names []string
