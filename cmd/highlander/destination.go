@@ -37,7 +37,7 @@ func listDestinations(c *invocation) error {
 	if err != nil {
 		return err
 	}
-	return c.out.print(doc.Destinations, func() { printDestinations(c.out, &doc) })
+	return c.out.print(doc.Destinations, func() { printDestinations(c.out, &doc, len(doc.Destinations)) })
 }
 
 // changeDestination returns the function of a command. done is a format for the name, and for the name as an argument.

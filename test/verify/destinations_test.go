@@ -46,7 +46,7 @@ func TestGapIsRefilledAtEachDestinationWithoutFlags(t *testing.T) {
 	for _, r.storage = range []storage{first, second} {
 		r.waitCount("work_total", scrapes*targets)
 	}
-	expectOutput(t, node.Command("status"), 0, "lts is verified from", "second is verified from")
+	expectOutput(t, node.Command("status", "--wide"), 0, "lts is verified from", "second is verified from")
 }
 
 // The storage of the first destination cannot be queried at first, so the same command has to continue there.

@@ -154,7 +154,7 @@ func TestGapClosesByItself(t *testing.T) {
 	expect.Equal(t, "whether the next leader has sent the rest", atEnd > atKill, true)
 	r.expectEachIntervalOnce(died-60, died+180)
 	r.expectEachCloudSample(died-60, died+180)
-	r.waitPrinted(5*time.Minute, "lts is verified from", "status")
+	r.waitPrinted(5*time.Minute, "lts is verified from", "status", "--wide")
 	expect.EventuallyWithin(t, 5*time.Minute, "the end of the findings", func() error {
 		_, metrics, err := r.Running()[0].Get("/metrics")
 		time.Sleep(time.Second)

@@ -94,7 +94,7 @@ func (s *twoStorageOutage) expectRestored() {
 		isOnce := strings.Contains(most, `"12"]`) || strings.Contains(most, `"13"]`)
 		expect.Equal(s.t, "whether no series has more than one sample per scrape in "+most, isOnce, true)
 
-		s.waitPrinted(10*time.Minute, name+" is verified from", "status")
+		s.waitPrinted(10*time.Minute, name+" is verified from", "status", "--wide")
 		expect.EventuallyWithin(s.t, 10*time.Minute, "the end of the findings at "+name, func() error {
 			time.Sleep(time.Second)
 			_, metrics, err := s.Nodes[0].Get("/metrics")

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -85,13 +86,48 @@ func (v *Verification) LastText() string {
 	return fmt.Sprintf("The last verify, at %s UTC, %s.", v.LastAt.Format(minuteLayout), result)
 }
 
-// Proofs returns a text for each entry of Verifications, with the verified time range and the result of the last run.
-func (d *Document) Proofs() (texts []string) {
+// verificationOf returns the entry of Verifications for a destination, or nil.
+func (d *Document) verificationOf(destination string) *Verification {
 	for i := range d.Verifications {
-		v := &d.Verifications[i]
-		texts = append(texts, v.verifiedRangeText(uint64(len(d.Groups)+d.GroupsLeftOut))+" "+v.LastText())
+		if v := &d.Verifications[i]; v.Destination == destination {
+			return v
+		}
 	}
-	return texts
+	return nil
+}
+
+func (d *Document) groupCount() uint64 { return uint64(len(d.Groups) + d.GroupsLeftOut) }
+
+// VerifiedText returns a table cell that says when a destination's verified time range ends, such as "3h ago", with
+// its main reservation. It is empty if verify has never run there, and is not scheduled.
+func (d *Document) VerifiedText(destination string, now time.Time) string {
+	v := d.verificationOf(destination)
+	if v == nil {
+		return ""
+	}
+	end := "no"
+	if !v.Proven.To.IsZero() {
+		end = text.Duration(max(0, now.Sub(v.Proven.To))) + " ago"
+	}
+	switch {
+	case v.HasFindings():
+		return end + " (findings)"
+	case v.LastResult == fsm.VerifyFailed:
+		return end + " (failed)"
+	case !v.Proven.To.IsZero() && v.ProvenGroups < d.groupCount():
+		return end + " (partly)"
+	}
+	return end
+}
+
+// ProofText describes a destination's verified time range and the result of the last run. It is empty if
+// VerifiedText is.
+func (d *Document) ProofText(destination string) string {
+	v := d.verificationOf(destination)
+	if v == nil {
+		return ""
+	}
+	return v.verifiedRangeText(d.groupCount()) + " " + v.LastText()
 }
 
 // verifiedRangeText returns a sentence that says for which period, and for which series, verify has found the
