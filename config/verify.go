@@ -100,12 +100,8 @@ func absolutePath(path string) string {
 // node shows as its configuration. `verify` reads that copy, and needs the tenant for its queries. Hash still masks
 // these headers, because older releases must compute the same hash.
 func (c *Config) showTenant(masked, plain *RemoteWrite) {
-	names := append([]string{plain.TenantHeader, "THANOS-TENANT", "AccountID", "ProjectID"}, c.Sources.TenantHeaders...)
-	namesTenant := func(header string) bool {
-		return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, header) })
-	}
 	for name, value := range plain.Headers {
-		if namesTenant(name) {
+		if c.namesTenant(plain, name) {
 			masked.Headers[name] = value
 		}
 	}
@@ -113,7 +109,7 @@ func (c *Config) showTenant(masked, plain *RemoteWrite) {
 		return
 	}
 	for name, header := range plain.HTTP.HTTPHeaders.Headers {
-		if namesTenant(name) {
+		if c.namesTenant(plain, name) {
 			masked.HTTP.HTTPHeaders.Headers[name] = header
 		}
 	}

@@ -15,7 +15,7 @@ func (r *Reporter) Unattended() *unattended.Facts { return r.unattendedWith(r.de
 func (r *Reporter) unattendedWith(destinations []api.DestinationStatus) *unattended.Facts {
 	return &unattended.Facts{
 		Now: r.deps.Now(), Started: r.started, Config: r.deps.Config(), State: r.deps.State, Destinations: destinations,
-		Sites: r.sites.Load(),
+		Sites: r.sites.Load(), TenantChangedAt: r.TenantChangedAt,
 	}
 }
 
