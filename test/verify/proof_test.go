@@ -173,7 +173,7 @@ func TestScheduledRunSaysWhyItHasFailed(t *testing.T) {
 	node.Set("verify", "every", "20m")
 	node.Reload()
 	reason := strings.TrimPrefix(locked, "http://") + " responded with status 401 while reading the servers' configurations"
-	s.waitPrinted(2*time.Minute, reason, "status")
+	s.waitPrinted(2*time.Minute, reason, "status", "--wide")
 	node.Process.WaitOutput(t, reason)
-	expect.Equal(t, "whether the response is quoted", strings.Contains(node.Process.Output()+node.Command("status").Stdout, "hunter2"), false)
+	expect.Equal(t, "whether the response is quoted", strings.Contains(node.Process.Output()+node.Command("status", "--wide").Stdout, "hunter2"), false)
 }
