@@ -348,7 +348,7 @@ func checkRelabel(t rapid.TB, r *wire.Request, all *reference) {
 // checkFilter drops series by their numbers, and changes no label.
 func checkFilter(t rapid.TB, r *wire.Request, all *reference) {
 	t.Helper()
-	isDropped, names, dropped := make([]bool, len(r.Series)), r.LabelValues(nil, "__name__"), uint64(0)
+	isDropped, names, dropped := make([]bool, len(r.Series)), r.LabelValues("__name__"), uint64(0)
 	for i := range r.Series {
 		if r.Series[i].Reason == "" && names[i] != r.MetricName(i) {
 			t.Fatalf("series %d has the name %q, want %q", i, names[i], r.MetricName(i))

@@ -42,13 +42,13 @@ func (r *Request) Relabel(dst []byte, isDropped []bool, fn func([]Label) ([]Labe
 	return raw, dropped, checkBlockSize(len(raw))
 }
 
-// LabelValues appends the value that each series has for a label to dst, or an empty string. The values are parts of
-// the body.
-func (r *Request) LabelValues(dst []string, name string) []string {
-	for i := range r.Series {
-		dst = append(dst, r.labelValue(i, name))
+// LabelValues returns the value that each series has for a label, or an empty string. The values are parts of the body.
+func (r *Request) LabelValues(name string) []string {
+	values := make([]string, len(r.Series))
+	for i := range values {
+		values[i] = r.labelValue(i, name)
 	}
-	return dst
+	return values
 }
 
 func (r *Request) labelValue(i int, name string) string {
