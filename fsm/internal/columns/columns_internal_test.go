@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/prompb"
 	"google.golang.org/protobuf/encoding/protowire"
 	"pgregory.net/rapid"
@@ -55,6 +57,10 @@ func checkRoundTrip(t rapid.TB, message []byte) {
 	if err != nil || !bytes.Equal(got, message) || expect.Value(DecodedLen(body)) != len(message) {
 		t.Fatalf("%x comes back as %x, %v", message, got, err)
 	}
+	got, err = snappy.Decode(nil, expect.Value(ToSnappy([]byte("old"), body)))
+	if err != nil || !bytes.Equal(got, message) {
+		t.Fatalf("%x comes back from Snappy as %x, %v", message, got, err)
+	}
 }
 
 func TestEveryMessageComesBackBitForBit(t *testing.T) {
@@ -83,6 +89,16 @@ func scrape(series int, hasExemplar bool) []byte {
 		req.Timeseries[3].Exemplars = []prompb.Exemplar{{Labels: []prompb.Label{{Name: "trace_id", Value: "abc"}}, Value: 1}}
 	}
 	return expect.Value(req.Marshal())
+}
+
+func TestSnappyBlockCopiesLabelsFromFarBack(t *testing.T) {
+	between := field(3, make([]byte, 100_000))
+	message := slices.Concat(scrape(2000, false), between, scrape(2000, true))
+	checkRoundTrip(t, message)
+	block := expect.Value(ToSnappy(nil, expect.Value(Encode(nil, message))))
+	if most := len(between) + 4000*50; len(block) > most {
+		t.Errorf("%d bytes became a block of %d, want at most %d", len(message), len(block), most)
+	}
 }
 
 func TestStoredBodyOfLevel6StaysReadable(t *testing.T) {
@@ -155,7 +171,10 @@ func FuzzColumns(f *testing.F) {
 
 func checkDecode(t *testing.T, body []byte) {
 	message, err := Decode(nil, body)
+	block, blockErr := ToSnappy(nil, body)
+	expect.Equal(t, "ToSnappy fails", blockErr != nil, err != nil)
 	if err == nil {
+		expect.Equal(t, "Snappy has the message", bytes.Equal(expect.Value(snappy.Decode(nil, block)), message), true)
 		expect.Equal(t, "size", len(message), expect.Value(DecodedLen(body)))
 	} else if !errors.Is(err, errDamaged) {
 		t.Fatal(err)

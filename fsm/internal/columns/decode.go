@@ -24,16 +24,33 @@ var zstdDecoder = func() *zstd.Decoder {
 type decoder struct {
 	all       []byte              // all columns, of which texts is the first
 	columns   [columnCount][]byte // what is not read yet of each
-	labels    []span              // the labels that were read from texts
+	labels    []decodedLabel      // the labels that were read from texts
 	series    []span              // the labels of the latest series
+	numbers   []uint32            // their positions in labels
 	time      int64               // of the latest sample
 	isDamaged bool
+
+	// The last bytes of the latest series in a Snappy block, and their position in the message; zero: none yet.
+	ending   [endingSize]byte
+	endingAt int
 }
+
+// decodedLabel is a label in texts, with what ToSnappy needs to write it as a copy.
+type decodedLabel struct {
+	span
+	lastAt uint32 // where a Snappy block last had it in the message; zero: nowhere yet
+	like   uint32 // the label that it has replaced when it was new, as a position in labels
+}
+
+func (s span) size() int { return int(s.end - s.start) }
 
 var decoders = sync.Pool{New: func() any { return new(decoder) }}
 
 // Decode returns the message of a body, in dst's memory if that is large enough.
-func Decode(dst, body []byte) ([]byte, error) {
+func Decode(dst, body []byte) ([]byte, error) { return decode(dst[:0], body, false) }
+
+// decode appends the message of a body to dst, as it is or as the elements of a Snappy block.
+func decode(dst, body []byte, asSnappy bool) ([]byte, error) {
 	h, err := readHeader(body)
 	if err != nil {
 		return nil, err
@@ -43,15 +60,34 @@ func Decode(dst, body []byte) ([]byte, error) {
 	if err := d.decompress(h); err != nil {
 		return nil, err
 	}
-	dst = slices.Grow(dst[:0], h.message)
+	if !asSnappy {
+		dst = slices.Grow(dst, h.message)
+	}
+	var tailRoom [sampleSizeMax]byte
+	at := 0 // in the message
 	for i, kind := range d.columns[kinds] {
-		dst = d.appendRecord(dst, kind, h.message-len(dst))
-		if d.isDamaged {
+		tail, content := d.readRecord(kind, tailRoom[:0], h.message-at)
+		size := len(tail)
+		if kind != kindVerbatim {
+			size = 1 + protowire.SizeBytes(content)
+		}
+		if d.isDamaged || size > h.message-at {
 			return nil, fmt.Errorf("%w: record %d is invalid, or exceeds the declared %d bytes", errDamaged, i, h.message)
 		}
+		switch {
+		case kind == kindVerbatim && asSnappy:
+			dst = appendLiteral(dst, tail)
+		case kind == kindVerbatim:
+			dst = append(dst, tail...)
+		case asSnappy:
+			dst = d.appendSnappySeries(dst, tail, content, at)
+		default:
+			dst = append(d.appendSeries(dst, content), tail...)
+		}
+		at += size
 	}
-	if len(dst) != h.message {
-		return nil, fmt.Errorf("%w: the message has %d bytes, want %d", errDamaged, len(dst), h.message)
+	if at != h.message {
+		return nil, fmt.Errorf("%w: the message has %d bytes, want %d", errDamaged, at, h.message)
 	}
 	for i, rest := range d.columns {
 		if i != kinds && len(rest) > 0 {
@@ -72,37 +108,30 @@ func (d *decoder) decompress(h header) error {
 	if len(all) != h.allColumns {
 		return fmt.Errorf("%w: they have %d bytes, want %d", errDamaged, len(all), h.allColumns)
 	}
-	*d = decoder{all: all, labels: d.labels[:0], series: d.series[:0]}
+	*d = decoder{all: all, labels: d.labels[:0], series: d.series[:0], numbers: d.numbers[:0]}
 	for i, size := range h.columns {
 		d.columns[i], all = all[:size], all[size:]
 	}
 	return nil
 }
 
-// appendRecord rebuilds the next record from the columns, and appends it to dst. A series is its labels followed by its
-// tail: one sample, or verbatim bytes. It sets isDamaged if the record is invalid or larger than room.
-func (d *decoder) appendRecord(dst []byte, kind byte, room int) []byte {
-	if kind == kindVerbatim {
-		field := d.readVerbatim()
-		if len(field) > room {
-			d.isDamaged = true
-			return dst
-		}
-		return append(dst, field...)
-	}
-	var tail []byte
-	var tailRoom [sampleSizeMax]byte
-	if kind == kindOtherTail {
+// readRecord reads the next record. For a series it leaves the labels in d.series, and returns the tail and the size of
+// both together. Any other record is returned as the tail. A sample is written into scratch.
+func (d *decoder) readRecord(kind byte, scratch []byte, room int) (tail []byte, content int) {
+	switch kind {
+	case kindVerbatim:
+		return d.readVerbatim(), 0
+	case kindOtherTail:
 		tail = d.readVerbatim()
-	} else {
-		tail = d.readSample(kind).appendTo(tailRoom[:0])
+	default:
+		tail = d.readSample(kind).appendTo(scratch)
 	}
-	size := d.readLabels(room) + len(tail)
-	if d.isDamaged || 1+protowire.SizeBytes(size) > room {
-		d.isDamaged = true
-		return dst
-	}
-	dst = binary.AppendUvarint(append(dst, tagSeries), uint64(size))
+	return tail, d.readLabels(room) + len(tail)
+}
+
+// appendSeries appends the latest series without its tail. content is its size with the tail.
+func (d *decoder) appendSeries(dst []byte, content int) []byte {
+	dst = binary.AppendUvarint(append(dst, tagSeries), uint64(content))
 	all := d.all
 	var run span // labels that follow each other in texts are copied together
 	for _, label := range d.series {
@@ -112,17 +141,17 @@ func (d *decoder) appendRecord(dst []byte, kind byte, room int) []byte {
 		}
 		run.end = label.end
 	}
-	return append(append(dst, all[run.start:run.end]...), tail...)
+	return append(dst, all[run.start:run.end]...)
 }
 
 // readLabels reads the labels of the next series into d.series, and returns their size. d.series still has the labels
 // of the previous series, so refSame leaves an element as it is. It sets isDamaged if a reference is invalid or the
 // labels exceed room.
 func (d *decoder) readLabels(room int) (size int) {
-	column, series := d.columns[refs], d.series
-	for i := 0; size <= room && !d.isDamaged; i++ {
+	column, series, numbers := d.columns[refs], d.series, d.numbers
+	for i := 0; size <= room; i++ {
 		for ; i < len(series) && len(column) > 0 && column[0] == refSame; i++ {
-			size += int(series[i].end - series[i].start)
+			size += series[i].size()
 			column = column[1:]
 		}
 		ref, n := binary.Uvarint(column)
@@ -130,39 +159,42 @@ func (d *decoder) readLabels(room int) (size int) {
 			break
 		}
 		column = column[n:]
-		switch {
-		case ref >= refFirst && ref-refFirst < uint64(len(d.labels)):
-			series = setAt(series, i, d.labels[ref-refFirst])
-		case ref == refNew:
-			series = setAt(series, i, d.readNewLabel())
-		case ref == refEnd:
-			d.columns[refs], d.series = column, series[:i]
+		if ref == refEnd {
+			d.columns[refs], d.series, d.numbers = column, series[:i], numbers[:i]
 			return size
-		default:
-			d.isDamaged = true
-			return 0
 		}
-		size += int(series[i].end - series[i].start)
+		if ref == refNew {
+			ref = refFirst + uint64(len(d.labels))
+			d.readNewLabel(numbers[i:])
+		}
+		if ref < refFirst || ref-refFirst >= uint64(len(d.labels)) {
+			break
+		}
+		series = setAt(series, i, d.labels[ref-refFirst].span)
+		numbers = setAt(numbers, i, uint32(ref-refFirst))
+		size += series[i].size()
 	}
 	d.isDamaged = true
 	return 0
 }
 
-// readNewLabel takes the next label from the column texts, and adds it to d.labels so that later series can refer to it
-// by number.
-func (d *decoder) readNewLabel() (label span) {
+// readNewLabel takes the next label from the column texts, and adds it to d.labels so that series can refer to it by
+// number. It adds none if the column is damaged. The label takes the place of the first of replaced, if there is one.
+func (d *decoder) readNewLabel(replaced []uint32) {
 	_, size := measureField(d.columns[texts], tagLabel)
 	if size < labelSizeMin {
-		d.isDamaged = true
-		return label
+		return
 	}
+	var label decodedLabel
 	if len(d.labels) > 0 {
 		label.start = d.labels[len(d.labels)-1].end
 	}
 	label.end = label.start + uint32(size)
+	if len(replaced) > 0 {
+		label.like = replaced[0]
+	}
 	d.labels = append(d.labels, label)
 	d.advance(texts, size)
-	return label
 }
 
 // readSample reads the next sample. Its time is stored as the difference from the previous sample, and kind says which

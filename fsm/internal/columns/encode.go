@@ -101,7 +101,7 @@ func (e *encoder) addLabels(message []byte, pos int) int {
 }
 
 // setAt replaces element i of a list, or appends it if the list ends just before.
-func setAt(list []span, i int, label span) []span {
+func setAt[T span | uint32](list []T, i int, label T) []T {
 	if i == len(list) {
 		return append(list, label)
 	}
