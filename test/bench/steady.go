@@ -43,7 +43,13 @@ func deduplicators(s *harness.Stage, o options, interval time.Duration) []compet
 
 // measureSteady lets pairs write to all competitors at the same time, and compares their CPU time.
 func measureSteady(s *harness.Stage, o options, pairs, series int, interval time.Duration) {
-	list := deduplicators(s, o, interval)
+	compareSteady(s, o, deduplicators(s, o, interval), pairs, series, interval)
+}
+
+// compareSteady is measureSteady for any competitors. It returns the cores of each in each round.
+func compareSteady(
+	s *harness.Stage, o options, list []competitor, pairs, series int, interval time.Duration,
+) (cores [][]float64) {
 	onOwnStage(s, func(s *harness.Stage) {
 		systems, sinks, urls := make([]system, len(list)), make([]*sink, len(list)), make([]string, len(list))
 		for i, c := range list {
@@ -59,7 +65,7 @@ func measureSteady(s *harness.Stage, o options, pairs, series int, interval time
 			sending.Go(func() { server.sendLive(ctx, s, urls) })
 		}
 		time.Sleep(*steadyWarmUp)
-		cores := measureCores(s, systems, o.rounds, *steadyRound)
+		cores = measureCores(s, systems, o.rounds, *steadyRound)
 		stop()
 		sending.Wait()
 		sent := 0
@@ -76,6 +82,7 @@ func measureSteady(s *harness.Stage, o options, pairs, series int, interval time
 			}
 		}
 	})
+	return cores
 }
 
 // releaseOf returns the position of the competitor that is the same as c with the last release, or -1.
