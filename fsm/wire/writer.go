@@ -1,8 +1,8 @@
 package wire
 
 import (
+	"runtime"
 	"slices"
-	"sync"
 )
 
 // writer writes the series of scanned bodies into a new body. A new 2.0 body has symbols of its own: first the empty symbol, and none
@@ -28,20 +28,28 @@ type bodyBuffers struct {
 	stored []byte // the new body after compression
 }
 
-var sharedBuffers = sync.Pool{New: func() any { return new(bodyBuffers) }}
+// spareBuffers has the bodyBuffers that no writer is using. Writing takes only CPU time, so one for each core is enough.
+var spareBuffers = make(chan bodyBuffers, runtime.GOMAXPROCS(0))
 
-// sharedBytesMax is the size of the largest bodyBuffers that are kept for another request.
-const sharedBytesMax = 16 << 20
+// spareBytesMax is the size of the largest bodyBuffers that are kept for another request.
+const spareBytesMax = 8 << 20
 
-// borrowBuffers gives the writer shared buffers, until giveBack is called.
+// borrowBuffers gives the writer spare buffers, until giveBack is called.
 func (w *writer) borrowBuffers() (giveBack func()) {
-	shared := sharedBuffers.Get().(*bodyBuffers)
-	w.bodyBuffers, *shared = *shared, w.bodyBuffers
+	own := w.bodyBuffers
+	select {
+	case w.bodyBuffers = <-spareBuffers:
+	default:
+		w.bodyBuffers = bodyBuffers{}
+	}
 	return func() {
-		w.bodyBuffers, *shared = *shared, w.bodyBuffers
-		if cap(shared.series)+cap(shared.whole)+cap(shared.stored) <= sharedBytesMax {
-			sharedBuffers.Put(shared)
+		if cap(w.series)+cap(w.whole)+cap(w.stored) <= spareBytesMax {
+			select {
+			case spareBuffers <- w.bodyBuffers:
+			default:
+			}
 		}
+		w.bodyBuffers = own
 	}
 }
 

@@ -98,7 +98,7 @@ func besideRelease(s *harness.Stage, name string, destinations func(*sink) []har
 		}
 	}
 	return []competitor{
-		{name: name, start: withTimerSlack(start())},
+		{name: name, start: start()},
 		{name: name + ", " + lastRelease, start: start(asRelease(s, lastReleaseCommit))},
 	}
 }
