@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"runtime"
 	"slices"
 )
 
@@ -28,8 +27,8 @@ type bodyBuffers struct {
 	stored []byte // the new body after compression
 }
 
-// spareBuffers has the bodyBuffers that no writer is using. Writing takes only CPU time, so one for each core is enough.
-var spareBuffers = make(chan bodyBuffers, runtime.GOMAXPROCS(0))
+// spareBuffers has the bodyBuffers that no writer is using. Writing takes only CPU time, so a few are enough.
+var spareBuffers = make(chan bodyBuffers, 8)
 
 // spareBytesMax is the size of the largest bodyBuffers that are kept for another request.
 const spareBytesMax = 8 << 20
