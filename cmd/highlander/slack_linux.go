@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"os/exec"
 	"runtime"
 	"syscall"
 	"time"
@@ -23,12 +24,18 @@ func restartWithTimerSlack() {
 		slack, _ := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
 		return time.Duration(slack) >= timerSlack
 	}
-	binary, err := os.Executable()
-	if err != nil || hasSlack() {
+	binary, _ := exec.LookPath(os.Args[0]) // os.Executable resolves links, which would rename the process
+	if hasSlack() || !isSameFile(binary, "/proc/self/exe") {
 		return
 	}
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(timerSlack), 0, 0, 0) // a real-time process ignores it without an error
 	if hasSlack() {
 		_ = syscall.Exec(binary, os.Args, os.Environ())
 	}
+}
+
+func isSameFile(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }
