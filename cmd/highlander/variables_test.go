@@ -1,6 +1,9 @@
 package main
 
 import (
+	"fmt"
+	"io"
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -21,4 +24,15 @@ func TestMistypedVariableGetsAWarning(t *testing.T) {
 	const warning = "the variable HIGHLANDER_STORAGE_MAXBYTES has no effect; did you mean HIGHLANDER_STORAGE_MAX_BYTES?"
 	expect.Equal(t, "warnings", p.errOut.String(), "warning: "+warning+"\n")
 	p.check(t, "run", exitFailed, warning)
+}
+
+func TestWarningsLeaveAPipedFileUnread(t *testing.T) {
+	const content = "node: {name: n1}"
+	r, w, err := os.Pipe()
+	expect.NoError(t, err)
+	defer r.Close()
+	expect.Value(w.WriteString(content))
+	expect.NoError(t, w.Close())
+	newTestProgram().variableWarnings(fmt.Sprint("/dev/fd/", r.Fd()))
+	expect.Equal(t, "what is left in the pipe", string(expect.Value(io.ReadAll(r))), content)
 }
