@@ -45,7 +45,11 @@ type Query struct {
 
 // expression returns the PromQL of the query, to be evaluated at the end of its period. only holds additional matchers.
 func (q *Query) expression(only []*labels.Matcher) string {
-	matchers := append(MatchersOf(q.Series, q.IsNarrow), only...)
+	matchers := MatchersOf(q.Series, q.IsNarrow)
+	if len(only) > 0 && Matches(labels.EmptyLabels(), matchers) { // Thanos refuses a selector that has only its tenant
+		matchers = append(matchers, HasName)
+	}
+	matchers = append(matchers, only...)
 	for _, name := range q.Without {
 		matchers = append(matchers, OneOf(name, ""))
 	}
