@@ -10,7 +10,7 @@ import (
 	"github.com/highlander-io/highlander/config"
 )
 
-// TenantChangedAt returns when this node saw a destination get another URL or tenant, in Unix milliseconds, or 0.
+// TenantChangedAt returns when this node saw a destination get another tenant, in Unix milliseconds, or 0.
 func (r *Reporter) TenantChangedAt(destination string) int64 {
 	if at := r.tenants.Load()[destination].ChangedAt; at <= r.deps.Now().UnixMilli() { // otherwise a clock was ahead
 		return at
