@@ -44,3 +44,14 @@ func TestOneCauseAtThirtyDestinationsIsOneProblem(t *testing.T) {
 	_, out, _ = a.do("status", "--output", "json")
 	expect.Equal(t, "problems in JSON", strings.Count(out, `"destination_down"`), 31)
 }
+
+func TestProblemsWithDifferentAdviceStaySeparate(t *testing.T) {
+	var doc api.Document
+	for name, window := range map[string]string{"shop": "2h", "search": "11h"} {
+		doc.Destinations = append(doc.Destinations, api.DestinationStatus{Name: name, URL: "http://lts:9009/push"})
+		doc.Problems = append(doc.Problems, api.Problem{
+			Kind: api.KindTooOld, Subject: name, Text: name + " refuses old samples", Action: "Set the window to " + window + " or more.",
+		})
+	}
+	expect.Equal(t, "problems", len(doc.MergedProblems()), 2)
+}
