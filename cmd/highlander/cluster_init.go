@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/rand"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/urfave/cli/v2"
 
@@ -87,9 +89,9 @@ func initCluster(c *invocation) error {
 		return err
 	}
 	// The folders tell a repeated command what is done, so they change last.
-	for _, u := range updates {
-		if err := applyUpdate(u); err != nil {
-			return err
+	for i := range updates {
+		if err := applyUpdate(updates[i]); err != nil {
+			updates[i].LeaveToOperator(err)
 		}
 	}
 	if err := writeNewFiles(files); err != nil {
@@ -107,7 +109,7 @@ func initCluster(c *invocation) error {
 	return nil
 }
 
-// applyUpdate replaces a file atomically, unless the operator must edit it. It keeps the mode, and follows a link.
+// applyUpdate replaces a file atomically, unless the operator must edit it. It keeps mode and owner, and follows a link.
 func applyUpdate(u clusterplan.Update) error {
 	if u.Content == nil {
 		return nil
@@ -120,10 +122,18 @@ func applyUpdate(u clusterplan.Update) error {
 	if err != nil {
 		return err
 	}
-	if err := writePrivateFile(path, u.Content); err != nil {
+	next := path + "." + rand.Text()
+	defer os.Remove(next)
+	if err := writePrivateFile(next, u.Content); err != nil {
 		return err
 	}
-	return os.Chmod(path, info.Mode().Perm())
+	if owner, ok := info.Sys().(*syscall.Stat_t); ok {
+		err = os.Chown(next, int(owner.Uid), int(owner.Gid))
+	}
+	if err = errors.Join(err, os.Chmod(next, info.Mode().Perm())); err != nil {
+		return err
+	}
+	return os.Rename(next, path)
 }
 
 // repeatInit handles a `cluster init` whose nodes all have their folders. It writes only a missing HAProxy file.

@@ -160,10 +160,16 @@ func (s nextSteps) printUpdates(updates []Update) {
 			text.ShellWord(r.From), text.ShellWord(r.To))
 	}
 	for _, u := range updates {
-		if u.Content == nil {
+		if u.failed != nil {
+			fmt.Fprintf(s.out, "\n%s was NOT changed: %s\n%s", text.ShellWord(u.Path), text.Printable(u.failed.Error()), u.byHand)
+		} else if u.Content == nil {
 			fmt.Fprintf(s.out, "\n%s was NOT changed, because it has edits that this command cannot follow.\n%s",
 				text.ShellWord(u.Path), u.byHand)
 		}
+	}
+	if len(s.plan.Added) > 0 && len(s.plan.Existing) > 1 {
+		fmt.Fprintf(s.out, "The new files also list %s. If one of these has left the cluster, run this command with --remove NAME.\n",
+			text.List(namesOf(s.plan.Existing)))
 	}
 	nodes := slices.Concat(s.plan.Existing, s.plan.Added)
 	for _, address := range s.plan.addresses() {

@@ -17,7 +17,11 @@ type Update struct {
 	Content []byte // nil if the file must be edited by hand
 
 	byHand string // the instructions for that
+	failed error  // why the file could not be written
 }
+
+// LeaveToOperator records that the file could not be written.
+func (u *Update) LeaveToOperator(cause error) { u.Content, u.failed = nil, cause }
 
 // PrepareUpdates returns the changes to the files of existing nodes and to the HAProxy file, without writing them.
 // The files of moved nodes come last, so that an interrupted command can be repeated.
@@ -29,7 +33,7 @@ func PrepareUpdates(plan *Plan, proxy HAProxy) ([]Update, error) {
 		case !ok:
 			updates = append(updates, Update{Path: proxy.Path, byHand: plan.describeHAProxyEdits(proxy)})
 		case edited != proxy.existing:
-			updates = append(updates, Update{Path: proxy.Path, Content: []byte(edited)})
+			updates = append(updates, Update{Path: proxy.Path, Content: []byte(edited), byHand: plan.describeHAProxyEdits(proxy)})
 		}
 	}
 	for _, n := range plan.Existing {
@@ -91,7 +95,7 @@ func (p *Plan) updateNodeFile(n Node) ([]Update, error) {
 	case file.text == string(content):
 		return nil, nil
 	}
-	return []Update{{Path: path, Content: []byte(file.text)}}, nil
+	return []Update{{Path: path, Content: []byte(file.text), byHand: byHand}}, nil
 }
 
 type setting struct{ key, value string }
