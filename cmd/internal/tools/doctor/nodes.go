@@ -36,7 +36,8 @@ func (d *doctor) checkNodes() {
 		} else if _, isLookup := errors.AsType[*net.DNSError](err); isLookup {
 			d.addFinding(api.Critical, fmt.Sprintf("node %s cannot be found: %s", address, err), "Fix the name in DNS, or in cluster.join.")
 		} else if err != nil {
-			d.addFinding(api.Critical, fmt.Sprintf("node %s is unreachable: %s", address, err), "Start highlander there, and check that this machine can reach the port.")
+			d.addFinding(api.Critical, fmt.Sprintf("node %s is unreachable: %s", address, err),
+				"Start highlander there, and check that this machine can reach the port. If the node has moved, update cluster.join.")
 		} else {
 			d.addFinding(Fine, "node "+address+" is reachable", "")
 			host, _, _ := net.SplitHostPort(address)
