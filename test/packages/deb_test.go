@@ -57,8 +57,8 @@ func prepareMachine(t testing.TB, p *podman, name, network string) *machine {
 
 func (m *machine) boot() {
 	m.t.Helper()
-	// systemd mounts what ProtectSystem= and the like need.
-	m.system = m.podman.start(m.name, "--systemd", "always", "--network", m.network, "--cap-add", "sys_admin",
+	// systemd mounts what ProtectSystem= and the like need. sys_nice lets a test read a timer slack.
+	m.system = m.podman.start(m.name, "--systemd", "always", "--network", m.network, "--cap-add", "sys_admin,sys_nice",
 		"--security-opt", "seccomp=unconfined", "--ulimit", "nofile=16384:16384", // HAProxy needs more than 8,192
 		"--volume", m.journal+":/var/log/journal", "--rootfs", m.root, "/lib/systemd/systemd", "--unit=multi-user.target")
 	expect.Eventually(m.t, "systemd", func() error {
