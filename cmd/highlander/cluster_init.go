@@ -123,7 +123,7 @@ func applyUpdate(u clusterplan.Update) error {
 		return err
 	}
 	next := path + "." + rand.Text()
-	defer os.Remove(next)
+	defer func() { _ = os.Remove(next) }() // it is gone after the rename
 	if err := writePrivateFile(next, u.Content); err != nil {
 		return err
 	}
