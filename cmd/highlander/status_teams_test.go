@@ -55,3 +55,15 @@ func TestProblemsWithDifferentAdviceStaySeparate(t *testing.T) {
 	}
 	expect.Equal(t, "problems", len(doc.MergedProblems()), 2)
 }
+
+func TestGapsAndDropsOfManyDestinationsAreOneProblemEach(t *testing.T) {
+	var doc api.Document
+	for i, name := range []string{"shop", "search"} {
+		doc.Destinations = append(doc.Destinations, api.DestinationStatus{Name: name, URL: "http://lts:9009/push"})
+		advice := fmt.Sprintf("Run `highlander refill --gap %d`, or `highlander gap acknowledge --destination=%s`", 499+i, name)
+		doc.Problems = append(doc.Problems,
+			api.Problem{Kind: "destination_gap", Subject: name, Text: name + " has a gap", Action: advice},
+			api.Problem{Kind: api.KindDropped, Subject: name, Text: name + " has dropped samples", Detail: "duplicate " + name + "_total"})
+	}
+	expect.Equal(t, "problems", len(doc.MergedProblems()), 2)
+}
