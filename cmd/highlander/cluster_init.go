@@ -127,11 +127,10 @@ func applyUpdate(u clusterplan.Update) error {
 	if err := writePrivateFile(next, u.Content); err != nil {
 		return err
 	}
-	if owner, ok := info.Sys().(*syscall.Stat_t); ok { // only root may change the user, and a member the group
-		_ = os.Chown(next, -1, int(owner.Gid))
-		_ = os.Chown(next, int(owner.Uid), -1)
+	if owner, ok := info.Sys().(*syscall.Stat_t); ok {
+		err = os.Chown(next, int(owner.Uid), int(owner.Gid))
 	}
-	if err := os.Chmod(next, info.Mode().Perm()); err != nil {
+	if err = errors.Join(err, os.Chmod(next, info.Mode().Perm())); err != nil {
 		return err
 	}
 	return os.Rename(next, path)
