@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -128,7 +129,8 @@ func TestWitnessStoresStandbyCopiesOnItsFreeDisk(t *testing.T) {
 	time.Sleep(5 * time.Second) // the leader tries again each second
 	output := r.n1.Process.Output()
 	expect.Equal(t, "warnings", strings.Count(output, "a witness has no room"), 1)
-	expect.Equal(t, "recoveries", strings.Count(output, "works again"), 0)
+	// n2 may have one, if it was the leader before n1.
+	expect.Equal(t, "recoveries of the witness", len(regexp.MustCompile(`works again.* node=n3/`).FindAllString(output, -1)), 0)
 
 	r.n2.Stop()
 	standby.Burst(20)
