@@ -42,7 +42,7 @@ func TestLeaderVerifiesTheTimeSinceTheLastRun(t *testing.T) {
 	r.waitPrinted(2*time.Minute, "differ from the samples on the Prometheus servers", "status")
 
 	expectOutput(t, node.Command("refill"), 0, "The storage is complete.")
-	r.waitPrinted(2*time.Minute, "found nothing missing", "status")
+	r.waitPrinted(2*time.Minute, "found nothing missing", "status", "--wide")
 	node.WaitMetric(`highlander_verify_findings{destination="lts"}`, func(n float64) bool { return n == 0 })
 	node.Stop()
 	node.Start().WaitReady()
