@@ -85,7 +85,7 @@ func (r *Reserve) CheckLeader(entries []*raft.Log) error {
 func (r *Reserve) CheckFollower(entries []*raft.Log) error {
 	var leave int64
 	if r.storage.options.Witness != nil && slices.ContainsFunc(entries, func(l *raft.Log) bool { return !mayUseReserve(l) }) {
-		if r.storage.State().awaitsNotice(time.Now()) {
+		if r.storage.State().awaitsNotice(time.Now(), r.storage.options.MinFreeBytes) {
 			return errAwaitingNotice
 		}
 		leave = r.segment / reserveShare
