@@ -62,7 +62,7 @@ func TestDegradedJoinerWithASmallDiskGetsNoVote(t *testing.T) {
 			disk.MakeRoom()
 			awaitOutput(t, r.n1, "cluster status", 0, "n4 joining")
 			expect.NoError(t, disk.Fill(70<<20))
-			awaitOutput(t, r.n1, "status", 0, "n4 gets no vote") // on a fast link, it would catch up before its next disk check
+			awaitOutput(t, r.n1, "status", 0, "n4 gets no vote") // on a fast link, it would catch up before a poll reports its disk
 			r.setLink(r.spare, Link{})
 			r.waitFull(r.spare, true)
 			for range 10 {
