@@ -34,9 +34,11 @@ func TestWitnessDoesNotLimitTheBacklog(t *testing.T) {
 	}
 	r.Kill()
 	r.Start()
-	r.write(step)
+	r.write(step + step/8) // requests are a little smaller than bulkBytes, by an amount that varies between runs
 	r.awaitSmallWitness()
-	backlog := r.Destination(r.Storage.Name).Backlog.Bytes
+	waiting := r.Destination(r.Storage.Name).Backlog
+	expect.Equal(t, "the backlog has every accepted sample", waiting.Samples >= uint64(r.bulk.Next*r.bulk.Series), true)
+	backlog := waiting.Bytes
 	t.Logf("the backlog has %d MiB, and the witness's log had at most %d MiB", backlog>>20, r.peak>>20)
 	expect.Equal(t, "the backlog is as large as planned", backlog >= 4*uint64(step), true)
 	r.deliver()
