@@ -1,9 +1,11 @@
 package wire
 
 import (
+	"encoding/binary"
 	"iter"
 	"math"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/histogram"
 )
 
@@ -13,6 +15,7 @@ type Layout struct {
 	IsStale  bool
 	IsCustom bool      // it is a native histogram with custom buckets
 	Bounds   []float64 // of the custom buckets; valid until the Request reads the next histogram
+	Field    []byte    // the sample as the body has it, with its tag and length
 }
 
 // Layouts iterates over the samples and histograms of series i, in the order of the body.
@@ -28,12 +31,58 @@ func (r *Request) Layouts(i int) iter.Seq[Layout] {
 
 func (r *Request) layoutOf(f *fields, k seriesField) Layout {
 	l := Layout{Time: sampleTimeOf(f, r.Protocol, k), IsStale: math.Float64bits(sampleValueOf(f, k)) == staleMarker}
+	l.Field = f.b[f.head:f.end]
 	if k == histogramField && hasCustomSchema(f) {
 		r.scanner.histogram.read(f, r.Protocol)
 		l.IsCustom = true
 		l.Bounds = r.scanner.histogram.custom
 	}
 	return l
+}
+
+// ClassicValues returns the values of the classic series of the histogram with custom buckets that Layouts has just
+// yielded: one for each bound, and then +Inf, _count and _sum. It uses the memory of dst.
+func (r *Request) ClassicValues(dst []float64) ([]float64, error) {
+	var count, sum float64
+	var err error
+	if h := &r.scanner.histogram; h.float {
+		dst, count, sum, err = histogram.ClassicBucketCounts(new(h.asFloat()), dst)
+	} else {
+		dst, count, sum, err = histogram.ClassicBucketCounts(new(h.asInteger()), dst)
+	}
+	return append(dst, count, sum), err
+}
+
+// Exemplar is an exemplar of a series.
+type Exemplar struct {
+	Time  int64
+	Value float64
+	Field []byte // as the body has it, with its tag and length
+}
+
+// Exemplars iterates over the exemplars of series i.
+func (r *Request) Exemplars(i int) iter.Seq[Exemplar] {
+	const fieldValue, fieldTime = 2, 3
+	return func(yield func(Exemplar) bool) {
+		s := &r.Series[i]
+		for f := r.fieldsOf(s); s.Counts.Exemplars > 0 && f.next(); {
+			if r.Protocol.seriesField(f.num) != exemplarField {
+				continue
+			}
+			e := Exemplar{Field: f.b[f.head:f.end]}
+			for in := f.nested(); in.next(); {
+				switch in.num {
+				case fieldValue:
+					e.Value = in.double("an exemplar's value")
+				case fieldTime:
+					e.Time = int64(in.number("an exemplar's timestamp"))
+				}
+			}
+			if !yield(e) {
+				return
+			}
+		}
+	}
 }
 
 // HasCustomBuckets reports whether series i has a native histogram with custom buckets.
@@ -64,3 +113,58 @@ func hasCustomSchema(f *fields) bool {
 
 // SeriesBytes returns series i as the body has it, with its tag and length. In 1.0 that is a request of its own.
 func (r *Request) SeriesBytes(i int) []byte { return r.raw[r.Series[i].head:r.Series[i].end] }
+
+// ClassicLabels writes the labels of the classic series of one histogram, in remote write 1.0. It encodes the labels
+// that they share only once.
+type ClassicLabels struct {
+	metric                string
+	shared                []byte // all labels but the name
+	nameAt, leFrom, leEnd int    // the places of the name and of le in shared
+	text                  []byte
+}
+
+// Reset begins a histogram with these labels, which must be in order.
+func (c *ClassicLabels) Reset(labels []Label) {
+	*c = ClassicLabels{shared: c.shared[:0], text: c.text}
+	for _, l := range labels {
+		if l.Name == metricName {
+			c.metric, c.nameAt = l.Value, len(c.shared)
+			continue
+		}
+		c.shared = appendLabel(c.shared, l)
+		if l.Name < model.BucketLabel {
+			c.leFrom = len(c.shared)
+		}
+		if l.Name <= model.BucketLabel {
+			c.leEnd = len(c.shared)
+		}
+	}
+}
+
+// Append appends the labels of the series with a suffix to its name. le is empty unless the series is a bucket.
+func (c *ClassicLabels) Append(dst []byte, suffix, le string) []byte {
+	c.text = append(append(c.text[:0], c.metric...), suffix...)
+	dst = appendLabel(append(dst, c.shared[:c.nameAt]...), Label{metricName, stringView(c.text)})
+	if le == "" {
+		return append(dst, c.shared[c.nameAt:]...)
+	}
+	dst = appendLabel(append(dst, c.shared[c.nameAt:max(c.nameAt, c.leFrom)]...), Label{model.BucketLabel, le})
+	return append(dst, c.shared[max(c.nameAt, c.leEnd):]...)
+}
+
+// AppendSampleV1 appends a float sample as a field of a 1.0 series.
+func AppendSampleV1(dst []byte, ms int64, value float64) []byte {
+	dst = append(dst, 2<<3|typeBytes, 0)
+	from := len(dst)
+	if bits := math.Float64bits(value); bits != 0 {
+		dst = binary.LittleEndian.AppendUint64(append(dst, 1<<3|typeFixed64), bits)
+	}
+	dst = appendNumber(dst, 2, uint64(ms))
+	dst[from-1] = byte(len(dst) - from)
+	return dst
+}
+
+// AppendSeriesV1 appends a series with these encoded fields to a 1.0 body.
+func AppendSeriesV1(dst, fields []byte) []byte {
+	return append(appendTag(dst, requestSeriesV1, len(fields)), fields...)
+}

@@ -21,7 +21,7 @@
 //	parts.go, writer.go     cutter and writer: write new bodies from scanned ones
 //	hash.go, drop_up_to.go  which series are the same, and which samples were delivered before
 //	sample_kind.go          stale markers, `up` = 0, and the choice of single samples for fills
-//	custom_buckets.go       the bounds of native histograms with custom buckets
+//	custom_buckets.go       native histograms with custom buckets, and their classic series
 //
 // # Invariants
 //

@@ -165,24 +165,38 @@ func appendDoubles(dst []float64, f *fields, what string) []float64 {
 // validate checks a histogram by the rules of Prometheus. Schemas that are reserved for later are checked as exponential schemas. Unknown
 // schemas are not checked, because only the receiver knows them.
 func (h *nativeHistogram) validate() error {
-	schema, custom := h.schema, h.custom
 	switch {
-	case !histogram.IsKnownSchema(schema):
+	case !histogram.IsKnownSchema(h.schema):
 		return nil
-	case !histogram.IsCustomBucketsSchema(schema):
-		schema = 0
+	case h.float:
+		return new(h.asFloat()).Validate()
 	}
-	if len(custom) == 0 {
-		custom = nil
+	return new(h.asInteger()).Validate()
+}
+
+// shape returns the schema by which the histogram is checked, and its custom bounds, or nil.
+func (h *nativeHistogram) shape() (schema int32, custom []float64) {
+	if histogram.IsCustomBucketsSchema(h.schema) {
+		schema = h.schema
 	}
-	if h.float {
-		return (&histogram.FloatHistogram{
-			Schema: schema, ZeroThreshold: h.zeroThreshold, ZeroCount: h.zeroFloat, Count: h.countFloat, Sum: h.sum, CustomValues: custom,
-			PositiveSpans: h.positive.spans, NegativeSpans: h.negative.spans, PositiveBuckets: h.positive.counts, NegativeBuckets: h.negative.counts,
-		}).Validate()
+	if len(h.custom) > 0 {
+		custom = h.custom
 	}
-	return (&histogram.Histogram{
+	return schema, custom
+}
+
+func (h *nativeHistogram) asFloat() histogram.FloatHistogram {
+	schema, custom := h.shape()
+	return histogram.FloatHistogram{
+		Schema: schema, ZeroThreshold: h.zeroThreshold, ZeroCount: h.zeroFloat, Count: h.countFloat, Sum: h.sum, CustomValues: custom,
+		PositiveSpans: h.positive.spans, NegativeSpans: h.negative.spans, PositiveBuckets: h.positive.counts, NegativeBuckets: h.negative.counts,
+	}
+}
+
+func (h *nativeHistogram) asInteger() histogram.Histogram {
+	schema, custom := h.shape()
+	return histogram.Histogram{
 		Schema: schema, ZeroThreshold: h.zeroThreshold, ZeroCount: h.zero, Count: h.count, Sum: h.sum, CustomValues: custom,
 		PositiveSpans: h.positive.spans, NegativeSpans: h.negative.spans, PositiveBuckets: h.positive.deltas, NegativeBuckets: h.negative.deltas,
-	}).Validate()
+	}
 }

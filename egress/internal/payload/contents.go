@@ -170,8 +170,8 @@ func (c *Contents) take(sel wire.Selection) Piece {
 	p := c.Piece
 	raw, counts := c.body.Select(nil, sel)
 	p.Part = wire.Part{Body: slices.Clone(wire.Compress(nil, raw)), Counts: counts}
-	if l := c.classic.layouts; l != nil {
-		p.measureClassic(l)
+	if p.classic.isConverted {
+		p.measureClassic(nil)
 	}
 	return p
 }
@@ -205,7 +205,8 @@ func (c *Contents) Single(s Series, at int64) *Request {
 	sel := withoutExtras()
 	sel.Series, sel.From, sel.To = []int32{c.recordAt(s, at)}, at, at
 	one := c.take(sel)
-	p := Piece{Part: one.Part, classic: one.classic, Account: &Account{Group: c.Account.Group, Index: c.Account.Index}}
+	p := Piece{Part: one.Part, Account: &Account{Group: c.Account.Group, Index: c.Account.Index}}
+	p.layouts, p.classic = one.layouts, one.classic
 	return &Request{c.Account.Group.Tenant, c.body.Protocol, []Piece{p}}
 }
 
