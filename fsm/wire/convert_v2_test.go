@@ -2,6 +2,8 @@ package wire_test
 
 import (
 	"fmt"
+	"math"
+	"strings"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/histogram"
@@ -50,4 +52,44 @@ func TestToV2WritesOnlySeriesThatVersion2Allows(t *testing.T) {
 		got += "; "
 	}
 	expect.Equal(t, "series", got, `a 1@1 2@2 {trace="t"} 7@1; mixed 3@1; mixed true@2; `)
+}
+
+// FuzzToV2 converts a 1.0 body to 2.0 and back. Every sample of a valid series must keep its labels, time and value.
+func FuzzToV2(f *testing.F) {
+	for _, raw := range seeds(wire.V1) {
+		f.Add(raw)
+	}
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		want, err := listSamples(raw, wire.V1)
+		converted, convertErr := wire.ToV2(nil, raw)
+		expect.Equal(t, "the body is refused", convertErr != nil, err != nil)
+		if err != nil {
+			return
+		}
+		expect.NoError(t, new(writev2.Request).Unmarshal(converted))
+		got, err := listSamples(converted, wire.V2)
+		expect.NoError(t, err)
+		expect.Equal(t, "samples in 2.0", got, want)
+		got, err = listSamples(expect.Value(wire.ToV1(nil, converted)), wire.V1)
+		expect.NoError(t, err)
+		expect.Equal(t, "samples back in 1.0", got, want)
+	})
+}
+
+// listSamples describes the samples of each valid series, in the order of the body.
+func listSamples(raw []byte, p wire.Protocol) (string, error) {
+	r := wire.Request{MaxStored: wire.Unbounded}
+	if err := r.Scan(raw, p, wire.Labels{}); err != nil {
+		return "", err
+	}
+	var text strings.Builder
+	for i := range r.Series {
+		if r.Series[i].Reason != "" {
+			continue
+		}
+		for _, s := range r.AppendReadings(nil, i) {
+			fmt.Fprintln(&text, r.SeriesHash(i, wire.Labels{}), s.Time, math.Float64bits(s.Value))
+		}
+	}
+	return text.String(), nil
 }
