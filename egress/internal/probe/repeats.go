@@ -31,6 +31,7 @@ type Repeats struct {
 	Claim *Claim
 
 	mu                sync.Mutex
+	hasResponded      bool
 	isVictoriaMetrics bool // or vmagent: neither refuses a sample for its time, so a repeat would show nothing
 	product           client.Product
 	streamDedupFlag   string
@@ -206,7 +207,7 @@ func (r *Repeats) RecordDelivered(request *payload.Request, scout *Scout, a clie
 ) (repeat *payload.Request, age time.Duration) {
 	t := r.lockTenant(request.Tenant)
 	defer r.mu.Unlock()
-	r.isVictoriaMetrics = a.IsVictoriaMetrics
+	r.hasResponded, r.isVictoriaMetrics = true, a.IsVictoriaMetrics
 	// Schedule the repeat only now. Earlier, a request that finishes while the scout is in flight would supply a sample
 	// that has no newer delivered sample yet.
 	if scout != nil {
@@ -271,6 +272,20 @@ func (r *Repeats) Summary() (areAccepted, isKnown bool) {
 		isKnown = isKnown || t.accepted > 0
 	}
 	return isKnown, isKnown
+}
+
+// RecordResponse learns from a response to an empty request whether the destination is VictoriaMetrics or vmagent.
+func (r *Repeats) RecordResponse(a client.Answer) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.hasResponded, r.isVictoriaMetrics = true, a.IsVictoriaMetrics
+}
+
+// HasResponded reports whether IsVictoriaMetrics is based on a response.
+func (r *Repeats) HasResponded() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.hasResponded
 }
 
 // IsVictoriaMetrics reports whether the last delivered request was answered by VictoriaMetrics or vmagent.
