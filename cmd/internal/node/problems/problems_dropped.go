@@ -113,8 +113,9 @@ var dropProblems = []dropProblem{
 		reason: egress.DroppedFull, effect: api.DataLost, text: "The oldest samples for %s were dropped to make room: they are lost",
 		action: "Increase the storage's throughput. Or raise the limit that was reached: max_backlog_bytes or storage.max_bytes.",
 	}, {
-		reason: egress.DroppedUnsendable, text: "Samples for %s were dropped, because their batch cannot be read",
-		action: "The leader's log says why. `highlander wal verify` checks the log of a node.",
+		reason: egress.DroppedUnsendable, text: "Samples for %s were dropped, because they are damaged or too large to convert",
+		action: "The leader's log says which. If a histogram has too many buckets, drop it with write_relabel_configs. " +
+			"Otherwise check the log of each node with `highlander wal verify`.",
 	}, {
 		reason: egress.DroppedInvalid, text: "Samples for %s were dropped, because they have invalid labels after relabelling",
 		action: "Correct the write_relabel_configs of this destination, and reload.",
