@@ -11,8 +11,8 @@ import (
 
 // The release with which all scenarios compare this build.
 const (
-	lastRelease       = "1.11.0"
-	lastReleaseCommit = harness.Release1110
+	lastRelease       = "1.12.0"
+	lastReleaseCommit = harness.Release1120
 )
 
 type pairSetup struct {

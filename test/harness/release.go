@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -29,12 +30,18 @@ const (
 
 	Release1100 = "cb5abcd"
 	Release1110 = "c6c2a1e"
+	Release1120 = "22c85c9"
 )
 
 // Releases lists the commits of all releases, oldest first.
 var Releases = []string{
 	Release010, Release100, Release110, Release120, Release130, Release140, Release150, Release160, Release170,
-	Release180, Release190, Release1100, Release1110,
+	Release180, Release190, Release1100, Release1110, Release1120,
+}
+
+// IsSince reports whether a commit is the given release, a later one, or not listed yet.
+func IsSince(commit, release string) bool {
+	return !slices.Contains(Releases[:slices.Index(Releases, release)], commit)
 }
 
 // Version returns the content of the repository's VERSION file.

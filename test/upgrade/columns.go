@@ -1,7 +1,6 @@
 package upgrade
 
 import (
-	"slices"
 	"strings"
 	"time"
 
@@ -11,8 +10,7 @@ import (
 
 // StoresColumns says whether a release stores a backlog in columns.
 func StoresColumns(commit string) bool {
-	earlier := harness.Releases[:slices.Index(harness.Releases, harness.Release150)]
-	return !slices.Contains(earlier, commit)
+	return harness.IsSince(commit, harness.Release150)
 }
 
 // WithColumns returns the name of the fixture that a release has written by FillWithColumns.

@@ -2,6 +2,8 @@ package upgrade
 
 import (
 	"crypto/sha256"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -175,4 +177,21 @@ func startWrongReleases(t *testing.T, triesOldRelease bool) {
 	n.Start()
 	s.Finish()
 	expect.Equal(t, "samples at lts", len(Arrived(s.T, s.Storage)), 1000)
+}
+
+// A tenant that seems to have changed would restart the destination's verified time range.
+func TestRecordedTenantsOfAReleaseShowOnlyRealChanges(t *testing.T) {
+	s, n := withFixture(t, harness.Release1120)
+	lts := s.Storage.Destination()
+	lts["headers"] = harness.Map{"X-Scope-OrgID": "other"}
+	n.Config["remote_write"].([]harness.Map)[0] = lts
+	n.Start()
+	var tenants map[string]struct {
+		ChangedAt int64 `json:"changed_at"`
+	}
+	expect.Eventually(t, "the new tenant of lts to be recorded", func() error {
+		err := json.Unmarshal(expect.Value(os.ReadFile(filepath.Join(n.Dir, "tenants.json"))), &tenants)
+		return errors.Join(err, expect.ErrorUnless(tenants["lts"].ChangedAt > 0, "%+v", tenants))
+	})
+	expect.Equal(t, "change of archive's tenant", tenants["archive"].ChangedAt, 0)
 }

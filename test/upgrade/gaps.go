@@ -12,8 +12,7 @@ import (
 
 // ListsGaps says whether a release has a list of gaps, and late batches.
 func ListsGaps(commit string) bool {
-	earlier := harness.Releases[:slices.Index(harness.Releases, harness.Release140)]
-	return !slices.Contains(earlier, commit)
+	return harness.IsSince(commit, harness.Release140)
 }
 
 // WithGaps returns the name of the fixture that a release has written by FillWithGaps.

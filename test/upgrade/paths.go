@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -15,8 +14,7 @@ import (
 
 // HasPaths says whether a release has paths, leases and results of verify.
 func HasPaths(commit string) bool {
-	earlier := harness.Releases[:slices.Index(harness.Releases, harness.Release160)]
-	return !slices.Contains(earlier, commit)
+	return harness.IsSince(commit, harness.Release160)
 }
 
 // WithPaths returns the name of the fixture that a release has written by FillWithPaths.

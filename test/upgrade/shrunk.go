@@ -3,7 +3,6 @@ package upgrade
 import (
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
@@ -13,8 +12,7 @@ const shrunkFile = "disk-shrunk"
 
 // MarksShrunkDisks reports whether a release records in its data directory that other files have filled the disk.
 func MarksShrunkDisks(commit string) bool {
-	earlier := harness.Releases[:slices.Index(harness.Releases, harness.Release1100)]
-	return !slices.Contains(earlier, commit)
+	return harness.IsSince(commit, harness.Release1100)
 }
 
 // ShrinkDisk restarts a node with a reserve that no disk can keep free, and waits until the node has recorded that.

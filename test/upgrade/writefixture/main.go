@@ -32,6 +32,9 @@ func main() {
 		if upgrade.HasPaths(commit) && isMissing(harness.FixturePath(upgrade.WithPaths(commit), ".tar.gz")) {
 			writeDirectoryWithPaths(t, commit)
 		}
+		if upgrade.HasWitnesses(commit) && isMissing(harness.FixturePath(upgrade.WithWitness(commit), ".tar.gz")) {
+			writeDirectoriesWithWitness(t, commit)
+		}
 		if isMissing(harness.FixturePath(commit, ".names")) {
 			writeNames(t, commit)
 		}
@@ -76,6 +79,14 @@ func writeDirectoryWithPaths(t *harness.Stage, commit string) {
 	pack(t, n, upgrade.WithPaths(commit), s.FillWithPaths())
 }
 
+func writeDirectoriesWithWitness(t *harness.Stage, commit string) {
+	s := upgrade.NewWitnessScenario(t, commit)
+	s.UseRelease(commit)
+	fixture := s.FillWithWitness()
+	pack(t, s.Node("n3"), upgrade.WithWitness(commit), fixture)
+	archive(t, s.Node("n2"), upgrade.Lagging(commit))
+}
+
 // description is what a fixture's .json has.
 type description interface {
 	upgrade.Fixture | upgrade.GapFixture | upgrade.PathFixture
@@ -86,6 +97,11 @@ func pack[F description](t *harness.Stage, n *harness.Node, name string, fixture
 	n.Stop()
 	text, err := json.MarshalIndent(fixture, "", "  ")
 	expect.NoError(t, err, os.WriteFile(harness.FixturePath(name, ".json"), append(text, '\n'), 0o644))
+	archive(t, n, name)
+}
+
+// archive writes the data directory of a stopped node.
+func archive(t *harness.Stage, n *harness.Node, name string) {
 	// A node makes a new loopback key if it has none.
 	out, err := exec.Command("tar", "--create", "--gzip", "--sparse", "--file", harness.FixturePath(name, ".tar.gz"),
 		"--owner=0", "--group=0", "--numeric-owner", "--exclude", "loopback.key", "--directory", n.Dir, ".").CombinedOutput()
