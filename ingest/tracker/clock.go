@@ -14,12 +14,12 @@ import (
 //	ArrivalTime   the arrival time of standbys' requests. It begins at the node's time, or at the latest arrival at an earlier leader if
 //	              that is later.
 //	presentTime   the present time of a group, with which its sample times are compared. It is the node's time while the two are
-//	              close. It jumps only if two witnesses say so: the node and a source, or two sources.
+//	              close. It jumps only if two clocks say so: the node and a source, or two sources.
 
 const (
 	// clockTolerance is how far two clocks may differ and still agree.
 	clockTolerance = fsm.FutureMax / 2
-	// setBackAfter is how long the witnesses must agree before a group's time is set back.
+	// setBackAfter is how long the clocks must agree before a group's time is set back.
 	setBackAfter = 15 * time.Second
 	// stepBackMin is how far a source's samples must fall behind its own earlier ones to show that its clock was set back.
 	stepBackMin = 30 * time.Minute
@@ -37,19 +37,19 @@ type groupClock struct {
 	disputedSince time.Time // since when the node and a source have been behind it
 }
 
-// witness says what a source's clock showed at the moment at: the oldest and newest sample of a request, in Unix milliseconds.
-type witness struct {
+// clockReading says what a source's clock showed at the moment at: the oldest and newest sample of a request, in Unix milliseconds.
+type clockReading struct {
 	oldest, newest int64
 	at             time.Time
 }
 
 // aheadOf returns how far the samples were ahead of a clock that shows a time now.
-func (w witness) aheadOf(clock, now time.Time) (oldest, newest time.Duration) {
+func (w clockReading) aheadOf(clock, now time.Time) (oldest, newest time.Duration) {
 	then := clock.Round(0).Add(w.at.Sub(now))
 	return time.UnixMilli(w.oldest).Sub(then), time.UnixMilli(w.newest).Sub(then)
 }
 
-func (w witness) agreesWith(clock, now time.Time) bool {
+func (w clockReading) agreesWith(clock, now time.Time) bool {
 	oldest, newest := w.aheadOf(clock, now)
 	return oldest <= clockTolerance && newest >= -clockTolerance
 }
@@ -72,24 +72,24 @@ func (g *group) presentAt(now time.Time) time.Time {
 	return now
 }
 
-// hearWitnesses lets the group's time jump if those who still send say so. A source that is behind may only be late, so
+// compareClocks lets the group's time jump if those who still send say so. A source that is behind may only be late, so
 // sources never set it back further than the node's time. The caller holds mu.
-func (g *group) hearWitnesses() {
+func (g *group) compareClocks() {
 	now := g.deps.Now()
 	node, present := now.Round(0), g.presentAt(now).Round(0)
 	sending, forNode, forPresent, setBack, ahead := 0, 0, 0, 0, nodeErrorMax
 	for _, s := range g.sources {
-		if s.witness.at.IsZero() || s.neverCurrent || s.isSilent(now) || g.isSpare(s.Name) {
+		if s.clock.at.IsZero() || s.neverCurrent || s.isSilent(now) || g.isSpare(s.Name) {
 			continue
 		}
 		sending++
-		if s.witness.agreesWith(node, now) {
+		if s.clock.agreesWith(node, now) {
 			forNode++
 		}
-		if s.witness.agreesWith(present, now) {
+		if s.clock.agreesWith(present, now) {
 			forPresent++
 		}
-		oldest, newest := s.witness.aheadOf(present, now)
+		oldest, newest := s.clock.aheadOf(present, now)
 		if newest < node.Sub(present) && now.Sub(s.gainedAt) >= setBackAfter {
 			setBack++
 		}
@@ -97,7 +97,7 @@ func (g *group) hearWitnesses() {
 			ahead = 0
 		}
 	}
-	isNodeBehind := present.After(node) // then it is no witness against a single source
+	isNodeBehind := present.After(node) // then its clock does not count against a single source
 	if isNodeBehind && setBack == sending {
 		forNode = sending // they are behind even the node, and do not catch up
 	}
@@ -150,8 +150,8 @@ func (v *clockVotes) note(isWrong bool, votes int, now time.Time, memory time.Du
 	return v.lead > 0
 }
 
-// noteWitness notes what a decoded request says about its source's clock.
-func (s *Source) noteWitness(c wire.Counts, ups Ups, now time.Time) {
+// recordClock notes what a decoded request says about its source's clock.
+func (s *Source) recordClock(c wire.Counts, ups Ups, now time.Time) {
 	g := s.group
 	if ups.Count > 0 {
 		c.MinTime, c.MaxTime = ups.Median, ups.Median
@@ -159,7 +159,7 @@ func (s *Source) noteWitness(c wire.Counts, ups Ups, now time.Time) {
 	} else if s.sendsUp {
 		return
 	}
-	s.witness = witness{c.MinTime, c.MaxTime, now}
+	s.clock = clockReading{c.MinTime, c.MaxTime, now}
 	_, isBelieved := g.newestTime(c)
 	hasSteppedBack := s.newest > 0 && c.MaxTime < s.newest-stepBackMin.Milliseconds()
 	memory := s.silenceTimeout() / 2
@@ -167,8 +167,8 @@ func (s *Source) noteWitness(c wire.Counts, ups Ups, now time.Time) {
 		memory *= 3
 	}
 	keepSince(&s.wrongSince, s.votes.note(!isBelieved || hasSteppedBack, max(ups.Count, 1), now, memory), now)
-	if present := g.presentAt(now); !present.Equal(now) || !s.witness.agreesWith(present, now) {
-		g.hearWitnesses()
+	if present := g.presentAt(now); !present.Equal(now) || !s.clock.agreesWith(present, now) {
+		g.compareClocks()
 	}
 }
 
@@ -177,7 +177,7 @@ func (s *Source) wrongClockFor() time.Duration {
 	if s.wrongSince.IsZero() {
 		return 0
 	}
-	return max(s.witness.at.Sub(s.wrongSince), time.Nanosecond)
+	return max(s.clock.at.Sub(s.wrongSince), time.Nanosecond)
 }
 
 // GroupClock describes the present time of a group.
@@ -211,12 +211,12 @@ func (t *Tracker) Clock(id fsm.GroupID) GroupClock {
 	}
 	c := GroupClock{Present: g.presentAt(now), Jumps: g.clock.jumps}
 	for _, s := range g.sources {
-		if s.witness.at.IsZero() || s.isSilent(now) {
+		if s.clock.at.IsZero() || s.isSilent(now) {
 			continue
 		}
-		c.Reached = latestTime(c.Reached, time.UnixMilli(s.witness.newest))
-		c.IsHeard, c.ConfirmsNode = true, c.ConfirmsNode || s.witness.agreesWith(now.Round(0), now)
-		if s.witness.agreesWith(c.Present, now) {
+		c.Reached = latestTime(c.Reached, time.UnixMilli(s.clock.newest))
+		c.IsHeard, c.ConfirmsNode = true, c.ConfirmsNode || s.clock.agreesWith(now.Round(0), now)
+		if s.clock.agreesWith(c.Present, now) {
 			c.NodeAhead = now.Round(0).Sub(c.Present)
 		}
 	}
@@ -262,7 +262,7 @@ func (s *Source) isAheadOfScrapes(c wire.Counts) bool {
 	if !s.sendsUp { // this leader may not have seen one yet
 		return s.pace.isNew() && g.state().SendsUp()
 	}
-	_, scrapesAhead := s.witness.aheadOf(present, now)
+	_, scrapesAhead := s.clock.aheadOf(present, now)
 	return scrapesAhead <= aheadSlack/2
 }
 

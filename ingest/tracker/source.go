@@ -42,7 +42,7 @@ type Source struct {
 	rejectedAt        time.Time     // when a request was last rejected so
 	resumedAt         int64         // see fsm.Arrival.ResumedAt
 	timeoutBefore     time.Duration // silenceTimeout when a request of the source last went into the log, or came as a standby's
-	witness           witness
+	clock             clockReading
 	votes             clockVotes
 	sendsUp           bool
 	wrongSince        time.Time // since when the source's sample times cannot be right; zero: they can
@@ -125,10 +125,10 @@ func (s *Source) NoteCounts(c wire.Counts, ups Ups, bytes int) {
 		return
 	}
 	now := g.deps.Now()
-	s.noteWitness(c, ups, now)
+	s.recordClock(c, ups, now)
 	present := g.presentAt(now)
 	newest, isBelieved := s.reachedTime(c)
-	s.ahead.noteValue(int64(time.UnixMilli(max(newest, s.witness.oldest)).Sub(present)), now, aheadMemory)
+	s.ahead.noteValue(int64(time.UnixMilli(max(newest, s.clock.oldest)).Sub(present)), now, aheadMemory)
 	if !g.isImpossibleTime(newest) {
 		s.noteLag(g.ArrivalTime().Sub(time.UnixMilli(newest)), now)
 	}

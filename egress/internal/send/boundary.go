@@ -25,10 +25,10 @@ type boundary struct {
 }
 
 // find searches for the time up to which the piece's samples are refused. A binary search over the series' oldest
-// samples finds it roughly, and up to witnesses series must agree. The later samples of one series then refine the
+// samples finds it roughly, and up to n series must agree. The later samples of one series then refine the
 // time, and a second series confirms it. The result is Alike with that time, or Mixed if the refusal does not follow a
 // single time.
-func (b boundary) find(ctx context.Context, witnesses int) (found verdict.Finding, upTo int64, err error) {
+func (b boundary) find(ctx context.Context, n int) (found verdict.Finding, upTo int64, err error) {
 	byOldest := slices.DeleteFunc(slices.Clone(b.piece.Series), func(s payload.Series) bool { return s.Samples == 0 })
 	slices.SortStableFunc(byOldest, func(x, y payload.Series) int { return cmp.Compare(x.Oldest, y.Oldest) })
 	refused, err := b.countRefusedAtOldest(ctx, byOldest)
@@ -42,7 +42,7 @@ func (b boundary) find(ctx context.Context, witnesses int) (found verdict.Findin
 	}
 
 	// The refusal may be about some series, and not about a time.
-	late := b.piece.SpreadUpTo(witnesses, upTo)
+	late := b.piece.SpreadUpTo(n, upTo)
 	found, err = b.sender.compareProbes(ctx, singleSampleProbes(b.piece, late, false), b.whole)
 	if err != nil || found != verdict.Alike {
 		return verdict.Mixed, 0, err

@@ -288,11 +288,11 @@ func (v *view) excuseForTwoVersions(old, m *sample) excuse {
 	case v.isMisordered(t, at):
 		return clockSkew
 	}
-	return v.excuseForLateWitness(old, m)
+	return v.excuseForLateScrape(old, m)
 }
 
-// excuseForLateWitness is for a standby's good scrape between two samples, of which only a part came in time.
-func (v *view) excuseForLateWitness(old, m *sample) excuse {
+// excuseForLateScrape is for a standby's good scrape between two samples, of which only a part came in time.
+func (v *view) excuseForLateScrape(old, m *sample) excuse {
 	for _, s := range v.group.servers {
 		for _, sc := range s.scrapes[m.series.target] {
 			if s == m.from || m.scrape == nil || !sc.isGood || sc.began <= momentOf(old.time) || sc.began >= momentOf(m.time) {

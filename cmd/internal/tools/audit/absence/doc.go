@@ -38,7 +38,7 @@
 //     remote write.
 //   - record: what was read about one absence around one loss.
 //   - family: the records of one classic histogram or summary, or of one other series.
-//   - witness: one of a few series per job and metric that are queried to learn what is stored.
+//   - representative: one of a few series per job and metric that are queried to learn what is stored.
 //   - bound: the le label of a bucket, or the quantile label of a summary; Prometheus 3 respells le="1" as le="1.0".
 //   - moment: a period just long enough for a scrape of each target, used to probe the storage.
 package absence

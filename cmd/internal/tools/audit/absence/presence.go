@@ -10,8 +10,8 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
 )
 
-// witnessesMax is the number of series per job and metric that are queried as "witnesses" of what is stored.
-const witnessesMax = 5
+// representativesMax is the number of series per job and metric that are queried to represent what is stored.
+const representativesMax = 5
 
 // presence says when a group is stored within a period, and from which servers.
 type presence struct {
@@ -25,7 +25,7 @@ type presence struct {
 // not stored. It queries some of the group's own series, because the labels that all of them share would also match
 // other groups.
 func findPresence(ctx context.Context, reader Reader, servers int, p compare.Period) (presence, error) {
-	found, err := queryWitnesses(ctx, reader, servers, p, fetch.IsUp)
+	found, err := queryRepresentatives(ctx, reader, servers, p, fetch.IsUp)
 	if err != nil || len(found.times) > 0 {
 		return found, err
 	}
@@ -34,22 +34,22 @@ func findPresence(ctx context.Context, reader Reader, servers int, p compare.Per
 	if len(found.instances) > 0 {
 		others = fetch.OneOf(model.InstanceLabel, found.instances...)
 	}
-	return queryWitnesses(ctx, reader, servers, p, others)
+	return queryRepresentatives(ctx, reader, servers, p, others)
 }
 
-// queryWitnesses queries the storage for a few matching series of each job and metric, the witnesses, to learn when the
+// queryRepresentatives queries the storage for a few matching series of each job and metric, the representatives, to learn when the
 // group is stored in p. It returns their stored samples (times), their instances, and the period in which the servers
-// have them (scraped). A server counts as current if it has most of the stored timestamps of its witnesses. If no
+// have them (scraped). A server counts as current if it has most of the stored timestamps of its representatives. If no
 // server does, all count as current.
-func queryWitnesses(ctx context.Context, reader Reader, servers int, p compare.Period, matcher *labels.Matcher) (found presence, _ error) {
+func queryRepresentatives(ctx context.Context, reader Reader, servers int, p compare.Period, matcher *labels.Matcher) (found presence, _ error) {
 	var all []int
 	for server := range servers {
-		var witnesses []compare.Series
+		var representatives []compare.Series
 		counts := map[compare.JobMetric]int{}
 		err := reader.Scan(ctx, server, p, []*labels.Matcher{matcher}, func(series compare.Series) {
-			if counts[series.JobMetric()] < witnessesMax && series.Delay.Max == 0 { // a delayed one shows another time
+			if counts[series.JobMetric()] < representativesMax && series.Delay.Max == 0 { // a delayed one shows another time
 				counts[series.JobMetric()]++
-				witnesses = append(witnesses, series)
+				representatives = append(representatives, series)
 				found.scraped = found.scraped.Union(compare.SpanOf(series.Samples))
 				found.instances = append(found.instances, series.Instance())
 			}
@@ -57,11 +57,11 @@ func queryWitnesses(ctx context.Context, reader Reader, servers int, p compare.P
 		if err != nil {
 			return found, err
 		}
-		stored, err := reader.QueryStored(ctx, fetch.Query{Period: p, IsNarrow: true}, witnesses)
+		stored, err := reader.QueryStored(ctx, fetch.Query{Period: p, IsNarrow: true}, representatives)
 		if err != nil {
 			return found, err
 		}
-		own, votes := compare.ByLabels(witnesses), 0
+		own, votes := compare.ByLabels(representatives), 0
 		for _, series := range stored {
 			found.times = append(found.times, series.Samples...)
 			scrapes := own[series.Labels.Hash()]

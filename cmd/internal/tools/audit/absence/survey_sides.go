@@ -84,23 +84,23 @@ func (s *survey) hasRecoveredSeries(ctx context.Context, gap compare.Period) (bo
 	}
 	before, after := s.sides[gap][0], s.sides[gap][1]
 	end := before.at(compare.Period{From: max(before.From, before.To-2*before.interval), To: before.To})
-	var witnesses []compare.Series
+	var representatives []compare.Series
 	counts := map[compare.JobMetric]int{}
 	err := end.scan(ctx, func(series compare.Series) {
 		isSteady := len(series.Samples) > 1 && series.Delay.Max == 0
-		if isSteady && counts[series.JobMetric()] < witnessesMax && len(witnesses) < surveyBatch {
+		if isSteady && counts[series.JobMetric()] < representativesMax && len(representatives) < surveyBatch {
 			counts[series.JobMetric()]++
-			witnesses = append(witnesses, series)
+			representatives = append(representatives, series)
 		}
 	}, fetch.HasName)
 	if err != nil {
 		return false, err
 	}
-	stored, err := queryLast(ctx, s.reader, end.Period, witnesses)
+	stored, err := queryLast(ctx, s.reader, end.Period, representatives)
 	if err != nil {
 		return false, err
 	}
-	missing := slices.DeleteFunc(witnesses, func(s compare.Series) bool { return stored[s.Labels.Hash()] != nil })
+	missing := slices.DeleteFunc(representatives, func(s compare.Series) bool { return stored[s.Labels.Hash()] != nil })
 	if stored, err = queryLast(ctx, s.reader, after.Period, missing); err != nil {
 		return false, err
 	}
