@@ -105,3 +105,15 @@ func TestBandwidthAsPeopleBuyIt(t *testing.T) {
 		}
 	}
 }
+
+func TestFullBatchEndsOnlyAShortWait(t *testing.T) {
+	for queue, want := range map[string]int{
+		"{batch_send_deadline: 60s, max_samples_per_send: 2000}": 2000,
+		"{batch_send_deadline: 2m, max_samples_per_send: 2000}":  0,
+		"{batch_send_deadline: 60s}":                             0,
+	} {
+		c, _, err := config.Parse([]byte(destinationWith("queue_config: " + queue)))
+		expect.NoError(t, err)
+		expect.Equal(t, queue, c.RemoteWrite[0].QueueConfig.FullBatch(), want)
+	}
+}
