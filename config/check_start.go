@@ -6,8 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
-
-	promconfig "github.com/prometheus/common/config"
 )
 
 // The checks in this file detect settings that other packages reject when a node starts, so that `config check` rejects
@@ -45,7 +43,7 @@ func checkDestinationClients(c *checker) {
 		return // the library would report a missing file again
 	}
 	for i, r := range c.RemoteWrite {
-		if _, err := promconfig.NewClientFromConfig(r.HTTP, r.Name); err != nil {
+		if err := r.Login.Check(); err != nil {
 			c.fail(destinationKey(i, "tls_config"), "%s", err)
 		}
 	}

@@ -136,7 +136,7 @@ func (d *decoder) syntaxError(err error) error {
 // normalizeHTTP lets Prometheus' library check whether the keys of the HTTP client contradict each other. The library also replaces old
 // keys, such as bearer_token, by their present form. So this must happen here, and not in Validate.
 func (d *decoder) normalizeHTTP(r *RemoteWrite, key string) {
-	if err := r.HTTP.Validate(); err != nil {
+	if err := r.Login.Validate(); err != nil {
 		d.errs = append(d.errs, d.origins.newError(key, "%s", err))
 	}
 	for _, rule := range r.WriteRelabelConfigs {
@@ -176,7 +176,7 @@ func (c *Config) setDirectory(dir string) {
 		*path = promconfig.JoinDir(dir, *path)
 	}
 	for i := range c.RemoteWrite {
-		c.RemoteWrite[i].HTTP.SetDirectory(dir)
+		c.RemoteWrite[i].SetDirectory(dir)
 		if v := c.RemoteWrite[i].Verify; v != nil {
 			v.QueryHTTPConfig = promconfig.JoinDir(dir, v.QueryHTTPConfig)
 		}

@@ -61,7 +61,7 @@ func TestValidateErrorsNameKeyAndLine(t *testing.T) {
 		{lts("    protobuf_message: v2"), `line 4: remote_write[0].protobuf_message: expected prometheus.WriteRequest or io.prometheus.write.v2.Request, got "v2"`},
 		{lts("    remote_timeout: 0s"), `line 4: remote_write[0].remote_timeout: expected more than 0s, got 0s`},
 		{lts("    headers: {authorization: x}"), `line 4: remote_write[0].headers: expected basic_auth, authorization or oauth2 instead of the header "authorization"`},
-		{lts("    sigv4: {region: eu}\n    basic_auth: {username: u}"), `line 4: remote_write[0].sigv4: expected only one authentication method, got basic_auth as well`},
+		{lts("    sigv4: {region: eu}\n    basic_auth: {username: u}"), `line 2: remote_write[0]: expected only one authentication method, got basic_auth and sigv4`},
 		{lts("    headers: {content-type: x}"), `line 4: remote_write[0].headers: expected headers that the protocol does not set itself, got "content-type"`},
 		{lts("    headers: {'a b': x}"), `line 4: remote_write[0].headers: expected the name of a header, got "a b"`},
 		{lts("    write_relabel_configs:\n      - {action: hashmod, target_label: a}"), `line 4: remote_write[0].write_relabel_configs[0]: relabel configuration for hashmod requires non-zero modulus`},

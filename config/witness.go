@@ -1,8 +1,12 @@
 package config
 
 import (
+	"maps"
+	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/highlander-io/highlander/internal/auth"
 )
 
 // WitnessFreeBytesMin is the smallest storage.min_free_bytes of a witness. That space takes the writes that arrive
@@ -33,9 +37,14 @@ func (c *Config) WithoutUnusedCredentials() *Config {
 	bare.RemoteWrite = slices.Clone(c.RemoteWrite)
 	for i := range bare.RemoteWrite {
 		r := &bare.RemoteWrite[i]
-		r.HTTP, r.SigV4, r.Verify = DefaultRemoteWrite().HTTP, nil, nil
+		r.Login, r.Verify = DefaultRemoteWrite().Login, nil
 	}
 	return &bare
+}
+
+// CredentialKeys returns the keys of a destination that say how to connect and log in, and so may hold secrets.
+func CredentialKeys() []string {
+	return slices.AppendSeq([]string{"headers", "verify"}, maps.Keys(fieldsOf(reflect.TypeFor[auth.Login]())))
 }
 
 // ConcernsWitness reports whether a key of Hashes must have the same value on a witness as on the full nodes.

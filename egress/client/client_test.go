@@ -93,7 +93,7 @@ func TestOperatorsTenantReplacesTheSenders(t *testing.T) {
 	}{
 		{"nothing", client.Options{}, "finance"},
 		{"headers", client.Options{Headers: map[string]string{"X-Scope-OrgID": "ours"}}, "ours"},
-		{"http_headers", client.Options{HTTP: set}, "ours"},
+		{"http_headers", client.Options{Login: withHTTP(set)}, "ours"},
 	} {
 		tt.options.URL = url
 		r := request()
@@ -267,7 +267,7 @@ func TestHangingTokenServerEndsTheAttempt(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-t.Context().Done() }))
 	t.Cleanup(server.Close)
 	login := config.HTTPClientConfig{OAuth2: &config.OAuth2{ClientID: "a", ClientSecret: "b", TokenURL: server.URL}}
-	c := expect.Value(client.New(client.Options{URL: server.URL, Timeout: 50 * time.Millisecond, HTTP: login}))
+	c := expect.Value(client.New(client.Options{URL: server.URL, Timeout: 50 * time.Millisecond, Login: withHTTP(login)}))
 	answers := make(chan client.Answer, 1)
 	go func() { answers <- c.Send(t.Context(), request()) }()
 	expect.EventuallyTrue(t, "the end of the attempt", func() bool { return len(answers) > 0 })

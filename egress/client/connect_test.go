@@ -30,7 +30,7 @@ func TestRevokedTokenIsReplaced(t *testing.T) {
 		}
 	})
 	login := &config.OAuth2{ClientID: "a", ClientSecret: "b", TokenURL: tokens}
-	c := open(t, client.Options{URL: url, HTTP: config.HTTPClientConfig{OAuth2: login}})
+	c := open(t, client.Options{URL: url, Login: withHTTP(config.HTTPClientConfig{OAuth2: login})})
 	for i, step := range []struct {
 		valid int32
 		want  client.Outcome

@@ -70,7 +70,7 @@ func TestOldHTTP2ConnectionIsRenewedWithoutCuttingARequest(t *testing.T) {
 	t.Cleanup(server.Close)
 	defer client.SetConnAgeMax(0)()
 	c := open(t, client.Options{
-		URL: server.URL, HTTP: config.HTTPClientConfig{EnableHTTP2: true, TLSConfig: config.TLSConfig{InsecureSkipVerify: true}},
+		URL: server.URL, Login: withHTTP(config.HTTPClientConfig{EnableHTTP2: true, TLSConfig: config.TLSConfig{InsecureSkipVerify: true}}),
 	})
 	r := request()
 	var hanging sync.WaitGroup
@@ -113,7 +113,7 @@ func TestRoundRobinDNSSpreadsConcurrentRequestsOverHTTP2(t *testing.T) {
 	}
 	defer client.SetConnAgeMax(time.Hour)()
 	c := open(t, client.Options{
-		URL: "https://storage.example:9090/write", RoundRobinDNS: true, HTTP: overHTTP2(),
+		URL: "https://storage.example:9090/write", RoundRobinDNS: true, Login: withHTTP(overHTTP2()),
 		LookUp: func(context.Context, string) ([]string, error) { return []string{"pod-a", "pod-b", "pod-c"}, nil },
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, network, pods[address])
@@ -147,7 +147,7 @@ func TestOldConnectionStaysWhileHandshakesFail(t *testing.T) {
 	}}
 	server.StartTLS()
 	t.Cleanup(server.Close)
-	c := open(t, client.Options{URL: server.URL, HTTP: overHTTP2()})
+	c := open(t, client.Options{URL: server.URL, Login: withHTTP(overHTTP2())})
 	for range 3 {
 		expect.Equal(t, "outcome", c.Send(t.Context(), request()).Outcome, client.Delivered)
 		c.Renew()

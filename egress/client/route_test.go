@@ -35,7 +35,7 @@ func TestOnly307And308AreFollowed(t *testing.T) {
 				}
 				arrived, _ = io.ReadAll(r.Body)
 			})
-			c := open(t, client.Options{URL: url, HTTP: config.HTTPClientConfig{FollowRedirects: follows}})
+			c := open(t, client.Options{URL: url, Login: withHTTP(config.HTTPClientConfig{FollowRedirects: follows})})
 			a := c.Send(t.Context(), request())
 			isRight := a.Outcome == client.NotAllowed && arrived == nil && strings.Contains(a.Text, url+"/new ")
 			if follows && status >= 307 {
@@ -55,7 +55,7 @@ func TestRedirectGivesNoCredentialsToAnotherHost(t *testing.T) {
 		a := open(t, client.Options{
 			URL:     "http://user:hidden@storage/old",
 			Headers: map[string]string{"X-Key": "hidden", "x-scope-orgid": "ours"},
-			HTTP:    config.HTTPClientConfig{FollowRedirects: true, HTTPHeaders: headers},
+			Login:   withHTTP(config.HTTPClientConfig{FollowRedirects: true, HTTPHeaders: headers}),
 			Dial: dialTo(t, func(w http.ResponseWriter, r *http.Request) {
 				_, _ = io.ReadAll(r.Body)
 				if got = r.Header; r.URL.Path == "/old" {
@@ -90,7 +90,7 @@ func TestRedirectsThatLeadNowhereAreExplained(t *testing.T) {
 		"/plain":   "it changes the scheme from https",
 		"/private": "after a redirect to " + server.URL + "/login",
 	} {
-		a := open(t, client.Options{URL: server.URL + path, HTTP: options}).Send(t.Context(), request())
+		a := open(t, client.Options{URL: server.URL + path, Login: withHTTP(options)}).Send(t.Context(), request())
 		if a.Outcome != client.NotAllowed || !strings.Contains(a.Text, want) {
 			t.Errorf("%s: %s, %s", path, a.Outcome, a)
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/sigv4"
 
 	"github.com/highlander-io/highlander/egress/client"
+	"github.com/highlander-io/highlander/internal/auth"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -66,7 +67,7 @@ func TestSigV4(t *testing.T) {
 		}
 	})
 	c := open(t, client.Options{
-		URL: address + "/workspaces/ws-1/api/v1/remote_write?a=b%20c", SigV4: &sigv4.SigV4Config{Region: "eu-west-1"},
+		URL: address + "/workspaces/ws-1/api/v1/remote_write?a=b%20c", Login: auth.Login{SigV4: &sigv4.SigV4Config{Region: "eu-west-1"}},
 		UserAgent: "highlander/1", Headers: map[string]string{"X-Key": "a  b"},
 	})
 	if a := c.Send(t.Context(), request()); a.Outcome != client.Retry || !strings.Contains(a.Text, "credentials") {
@@ -96,7 +97,7 @@ func TestNewAWSKeyIsRead(t *testing.T) {
 	}))
 	defer server.Close()
 	writeKey("OLDKEY")
-	c := expect.Value(client.New(client.Options{URL: server.URL, SigV4: &sigv4.SigV4Config{Region: "eu-west-1", Profile: "test"}}))
+	c := expect.Value(client.New(client.Options{URL: server.URL, Login: auth.Login{SigV4: &sigv4.SigV4Config{Region: "eu-west-1", Profile: "test"}}}))
 	expect.Equal(t, "outcome with the old key", c.Send(t.Context(), request()).Outcome, client.NotAllowed)
 	writeKey("NEWKEY")
 	expect.Equal(t, "outcome with the new key", c.Send(t.Context(), request()).Outcome, client.Delivered)

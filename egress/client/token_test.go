@@ -12,8 +12,11 @@ import (
 
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/auth"
 	"github.com/highlander-io/highlander/test/expect"
 )
+
+func withHTTP(c config.HTTPClientConfig) auth.Login { return auth.Login{HTTP: c} }
 
 // A leader that steps down cancels its requests, and exits if they do not end.
 func TestRequestsThatWaitForATokenCanBeCancelled(t *testing.T) {
@@ -27,7 +30,7 @@ func TestRequestsThatWaitForATokenCanBeCancelled(t *testing.T) {
 	defer server.Close()
 	defer close(release)
 	login := &config.OAuth2{ClientID: "a", ClientSecret: "b", TokenURL: server.URL}
-	c := open(t, client.Options{URL: server.URL, HTTP: config.HTTPClientConfig{OAuth2: login}, Timeout: time.Hour})
+	c := open(t, client.Options{URL: server.URL, Login: withHTTP(config.HTTPClientConfig{OAuth2: login}), Timeout: time.Hour})
 	ctx, cancel := context.WithCancel(t.Context())
 	for range requests {
 		go func() {
@@ -57,7 +60,7 @@ func TestDetachedClientsShareTheToken(t *testing.T) {
 	}))
 	defer server.Close()
 	login := &config.OAuth2{ClientID: "a", ClientSecret: "b", TokenURL: server.URL + "/token"}
-	c := open(t, client.Options{URL: server.URL, HTTP: config.HTTPClientConfig{OAuth2: login}, Timeout: time.Hour})
+	c := open(t, client.Options{URL: server.URL, Login: withHTTP(config.HTTPClientConfig{OAuth2: login}), Timeout: time.Hour})
 	for range 5 {
 		detached := expect.Value(c.Detached())
 		answer := detached.Send(t.Context(), client.Request{Protocol: wire.V1, Body: []byte{0}})

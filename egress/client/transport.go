@@ -6,15 +6,20 @@ import (
 	"net/http"
 
 	"github.com/prometheus/common/config"
+
+	"github.com/highlander-io/highlander/internal/auth"
 )
 
 // handshakeTimeouts is how many times Options.Timeout a TLS handshake may take. Its attempt usually ends earlier, but
 // net/http completes the connection for a later request.
 const handshakeTimeouts = 3
 
-// newTransport is config.NewRoundTripperFromConfig without OAuth 2.0, and without its fixed limit of 10 s for a TLS
-// handshake. That limit can be changed only while the transport is not wrapped, so the wrappers are added here.
-func (o Options) newTransport(c config.HTTPClientConfig) (http.RoundTripper, error) {
+// newTransport is config.NewRoundTripperFromConfig without credentials, and without its fixed limit of 10 s for a TLS
+// handshake. That limit can be changed only while the transport is not wrapped, so the wrapper is added here.
+func (o Options) newTransport() (http.RoundTripper, error) {
+	c := o.HTTP
+	c.OAuth2 = nil // a wrong value there fails the requests, and not the start
+
 	if _, err := config.NewRoundTripperFromConfig(c, o.Name); err != nil { // it validates the settings
 		return nil, err
 	}
@@ -36,41 +41,13 @@ func (o Options) newTransport(c config.HTTPClientConfig) (http.RoundTripper, err
 		if t, ok := bare.(*http.Transport); ok {
 			t.TLSHandshakeTimeout = max(t.TLSHandshakeTimeout, handshakeTimeouts*o.Timeout)
 		}
-		return withCredentials(bare, &c), nil
+		return bare, nil
 	}
 	t := &c.TLSConfig
 	if t.CAFile+t.CertFile+t.KeyFile == "" {
 		return open(tlsConfig)
 	}
 	return config.NewTLSRoundTripper(tlsConfig, config.TLSRoundTripperSettings{ // it reloads changed files
-		CA: secretOf(t.CA, t.CAFile), Cert: secretOf(t.Cert, t.CertFile), Key: secretOf(t.Key, t.KeyFile),
+		CA: auth.Secret(t.CA, t.CAFile), Cert: auth.Secret(t.Cert, t.CertFile), Key: auth.Secret(t.Key, t.KeyFile),
 	}, open)
-}
-
-func withCredentials(next http.RoundTripper, c *config.HTTPClientConfig) http.RoundTripper {
-	if a := c.Authorization; a != nil {
-		next = config.NewAuthorizationCredentialsRoundTripper(a.Type, secretOf(a.Credentials, a.CredentialsFile), next)
-	}
-	if token := secretOf(c.BearerToken, c.BearerTokenFile); token != nil {
-		next = config.NewAuthorizationCredentialsRoundTripper("Bearer", token, next)
-	}
-	if a := c.BasicAuth; a != nil {
-		user, password := secretOf(a.Username, a.UsernameFile), secretOf(a.Password, a.PasswordFile)
-		next = config.NewBasicAuthRoundTripper(user, password, next)
-	}
-	if c.HTTPHeaders != nil {
-		next = config.NewHeadersRoundTripper(c.HTTPHeaders, next)
-	}
-	return next
-}
-
-// secretOf returns nil if neither the text nor the file is set.
-func secretOf[T ~string](text T, file string) config.SecretReader {
-	switch {
-	case text != "":
-		return config.NewInlineSecret(string(text))
-	case file != "":
-		return config.NewFileSecret(file)
-	}
-	return nil
 }

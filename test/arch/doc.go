@@ -5,6 +5,7 @@
 //	cmd/server, cmd/internal/…, ingest, egress ─▶ internal/compact ─▶ no sibling
 //	ingest, egress ─▶ internal/sitelink ─▶ no sibling
 //	config, egress ─▶ internal/urlkey ─▶ no sibling
+//	cmd/internal/…, config, egress ─▶ internal/auth ─▶ no sibling
 //
 // cmd/internal/node has what runs in a node, and cmd/internal/tools the commands that talk to one. They share only text,
 // api and proof. Each package imports only those to its left, and cmd/server/port:

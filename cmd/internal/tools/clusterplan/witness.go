@@ -7,6 +7,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/config"
 )
 
 // SetWitnesses makes witnesses of the added nodes with these names. It accepts the name of an existing witness, so
@@ -50,12 +51,6 @@ func namesOf(nodes []Node) (names []string) {
 	return names
 }
 
-// credentialKeys are the keys of a destination that can hold a secret, or name a file with one.
-var credentialKeys = []string{
-	"authorization", "basic_auth", "bearer_token", "bearer_token_file", "headers", "http_headers", "oauth2",
-	"proxy_connect_header", "sigv4", "tls_config", "verify",
-}
-
 // setRole writes the role of n into its configuration. A file that was copied from a node with the other role loses
 // its disk limits, which were chosen for a very different disk. A witness gets no credentials for the destinations.
 func (p *Plan) setRole(root *yaml.Node, n Node) error {
@@ -68,7 +63,7 @@ func (p *Plan) setRole(root *yaml.Node, n Node) error {
 	}
 	if len(p.Existing) > 0 && len(p.destinations) > 0 {
 		for _, destination := range findOrAddKey(root, "remote_write").Content {
-			deleteKeys(destination, credentialKeys...)
+			deleteKeys(destination, config.CredentialKeys()...)
 		}
 	}
 	return findOrAddKey(root, "node.witness").Encode(true)

@@ -22,10 +22,10 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 	promconfig "github.com/prometheus/common/config"
-	"github.com/prometheus/sigv4"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/internal/auth"
 )
 
 // Endpoint is the address and HTTP configuration of a server or a storage.
@@ -74,13 +74,13 @@ func (e Endpoint) Parse() (*url.URL, error) {
 }
 
 // newClient returns a client for an endpoint, with the credentials and TLS settings of its ConfigFile.
-func newClient(ctx context.Context, e Endpoint) (*client, error) {
+func newClient(e Endpoint) (*client, error) {
 	base, err := e.Parse()
 	if err != nil {
 		return nil, err
 	}
 	c := &client{Endpoint: e, base: base, name: config.ShowURL(base.String()), ownHeaders: map[string]bool{}}
-	if err := c.configure(ctx); err != nil {
+	if err := c.configure(); err != nil {
 		return nil, c.failAs("had an unusable HTTP configuration", fmt.Errorf("%s %s: %w", e.ConfigFlag, e.ConfigFile, err))
 	}
 	return c, nil
@@ -88,59 +88,45 @@ func newClient(ctx context.Context, e Endpoint) (*client, error) {
 
 // configure creates the HTTP client, from ConfigFile if there is one. It records the headers that the file sets, so
 // that queries do not add tenant headers of the same names.
-func (c *client) configure(ctx context.Context) (err error) {
-	settings := &promconfig.DefaultHTTPClientConfig
-	var signing *sigv4.SigV4Config
+func (c *client) configure() (err error) {
+	login := auth.Login{HTTP: promconfig.DefaultHTTPClientConfig}
 	if c.ConfigFile != "" {
-		if settings, signing, err = loadHTTPConfig(c.ConfigFile); err != nil {
+		if err := loadLogin(c.ConfigFile, &login); err != nil {
 			return err
 		}
 	}
-	if settings.HTTPHeaders != nil {
-		for name := range settings.HTTPHeaders.Headers {
+	if login.HTTP.HTTPHeaders != nil {
+		for name := range login.HTTP.HTTPHeaders.Headers {
 			c.ownHeaders[http.CanonicalHeaderKey(name)] = true
 		}
 	}
-	if c.http, err = promconfig.NewClientFromConfig(*settings, "highlander"); err != nil {
+	connection := login.Connection()
+	connection.FollowRedirects = login.HTTP.FollowRedirects
+	if c.http, err = promconfig.NewClientFromConfig(connection, "highlander"); err != nil {
 		return err
 	}
-	if signing != nil {
-		if c.http.Transport, err = sigv4.NewSigV4RoundTripper(signing, c.http.Transport, sigv4.WithContext(context.WithoutCancel(ctx))); err != nil {
-			return fmt.Errorf("sigv4: %w", err)
-		}
-	}
+	c.http.Transport = auth.NewRoundTripper(login, c.http.Transport, nil)
 	c.http.Timeout = requestTimeout
 	return nil
 }
 
-// loadHTTPConfig reads an HTTP client configuration. Relative paths in it are resolved against the file's directory. As
-// in a remote_write entry, sigv4 is at the same level as the HTTP client's keys.
-func loadHTTPConfig(file string) (*promconfig.HTTPClientConfig, *sigv4.SigV4Config, error) {
+// loadLogin reads an HTTP client configuration into login. Relative paths in it are resolved against the file's
+// directory.
+func loadLogin(file string, login *auth.Login) error {
 	content, err := os.ReadFile(file)
 	if err != nil {
-		return nil, nil, errors.Unwrap(err)
+		return errors.Unwrap(err)
 	}
-	type plain promconfig.HTTPClientConfig // without the method that would decode the whole file
-	type httpConfig struct {
-		HTTP  plain              `yaml:",inline"`
-		SigV4 *sigv4.SigV4Config `yaml:"sigv4"`
-	}
-	parsed := httpConfig{HTTP: plain(promconfig.DefaultHTTPClientConfig)}
 	decoder := yaml.NewDecoder(bytes.NewReader(content))
 	decoder.KnownFields(true)
-	if err := decoder.Decode(&parsed); err != nil && !errors.Is(err, io.EOF) {
-		return nil, nil, explainYAMLError(err, string(content))
+	if err := decoder.Decode(login); err != nil && !errors.Is(err, io.EOF) {
+		return explainYAMLError(err, string(content))
 	}
-	settings := promconfig.HTTPClientConfig(parsed.HTTP)
-	if err := settings.Validate(); err != nil {
-		return nil, nil, err
+	login.SetDirectory(filepath.Dir(file))
+	if err := login.Validate(); err != nil {
+		return err
 	}
-	hasLogin := settings.BasicAuth != nil || settings.Authorization != nil || settings.OAuth2 != nil
-	if hasLogin && parsed.SigV4 != nil {
-		return nil, nil, errors.New("expected one way to authenticate, got sigv4 and another one")
-	}
-	settings.SetDirectory(filepath.Dir(file))
-	return &settings, parsed.SigV4, nil
+	return login.Check()
 }
 
 // request is a GET, or a POST if it has a body.
@@ -282,9 +268,12 @@ func (c *client) explain(err error) error {
 	var refused *statusError
 	var failed *url.Error
 	var unknown x509.UnknownAuthorityError
+	var login auth.Error
 	switch {
 	case errors.Is(err, context.Canceled):
 		return err
+	case errors.As(err, &login):
+		return fmt.Errorf("%s is %w: the login in %s failed: %w", c.name, errUnreachable, c.ConfigFile, login)
 	case errors.As(err, &unknown):
 		return fmt.Errorf("%s has a certificate from an unknown CA: set tls_config.ca_file in a file, and name it with %s", c.name, c.ConfigFlag)
 	case errors.As(err, &failed):

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+
+	"github.com/highlander-io/highlander/internal/auth"
 )
 
 // Failure is an error of a server or a storage.
@@ -40,6 +42,8 @@ func kindOf(err error) string {
 		return "had a certificate that is not trusted"
 	case errors.As(err, &file):
 		return "had credentials that cannot be read"
+	case errors.As(err, new(auth.Error)):
+		return "could not be queried, because the login failed"
 	case errors.As(err, &failed) && failed.Timeout():
 		return "timed out"
 	case errors.As(err, &failed):

@@ -192,3 +192,31 @@ func TestLongListsOfValuesStayNarrow(t *testing.T) {
 		expect.Equal(t, fmt.Sprint("whether it matches pod ", n), fetch.Matches(pod(n), matchers), n < len(list))
 	}
 }
+
+func TestRedirectToAnotherHostGetsOnlyTheTenant(t *testing.T) {
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	const headers = "\nhttp_headers: {X-Scope-OrgID: {values: [team]}, X-Key: {secrets: [hidden]}}"
+	for _, login := range []string{
+		"sigv4: {region: north, access_key: ID, secret_key: KEY}", "basic_auth: {username: u, password: p}", "bearer_token: t",
+	} {
+		seen := make(chan string, 3)
+		e := serve(t, func(w http.ResponseWriter, r *http.Request) {
+			seen <- fmt.Sprint(r.Header.Get("Authorization") != "", r.Header["X-Key"], r.Header["X-Scope-Orgid"])
+			switch r.URL.Path {
+			case "/same":
+				http.Redirect(w, r, "http://"+strings.Replace(r.Host, "127.0.0.1", "localhost", 1)+"/other", http.StatusFound)
+			case "/other":
+				fmt.Fprint(w, emptyMatrix)
+			default:
+				http.Redirect(w, r, "/same", http.StatusFound)
+			}
+		})
+		e.ConfigFile = filepath.Join(t.TempDir(), "query.yml")
+		expect.NoError(t, os.WriteFile(e.ConfigFile, []byte(login+headers), 0o600))
+		storage := expect.Value(fetch.NewStorage(t.Context(), e, fetch.Tenant{}))
+		expect.Value(storage.Query(t.Context(), fetch.Query{Period: period, Series: []labels.Labels{up}}))
+		for _, want := range []string{"true [hidden] [team]", "true [hidden] [team]", "false [] [team]"} {
+			expect.Equal(t, "credentials, key and tenant with "+login, <-seen, want)
+		}
+	}
+}

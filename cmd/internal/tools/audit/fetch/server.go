@@ -110,7 +110,7 @@ func (r *Rules) UnmarshalYAML(list *yaml.Node) error {
 
 // OpenServer reads the configuration of a server.
 func OpenServer(ctx context.Context, e Endpoint) (*Server, error) {
-	c, err := newClient(ctx, e)
+	c, err := newClient(e)
 	if err != nil {
 		return nil, err
 	}

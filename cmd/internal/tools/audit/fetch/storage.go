@@ -58,8 +58,8 @@ func (t Tenant) headers() http.Header {
 }
 
 // NewStorage returns a client for one tenant.
-func NewStorage(ctx context.Context, e Endpoint, tenant Tenant) (*Storage, error) {
-	c, err := newClient(ctx, e)
+func NewStorage(_ context.Context, e Endpoint, tenant Tenant) (*Storage, error) {
+	c, err := newClient(e)
 	return &Storage{client: c, tenant: tenant}, err
 }
 

@@ -1,21 +1,20 @@
-package client
+package auth
 
 import (
 	"context"
 	"net/http"
 	"sync"
-	"time"
 
 	"github.com/prometheus/sigv4"
 )
 
-// signer signs requests for AWS, as Prometheus does. The AWS library looks for credentials when it is opened, perhaps over the network. The
-// first request opens the library, and each further request tries again until that succeeds. So a node can start while the server of
-// credentials is away.
+// signer signs requests for AWS, as Prometheus does. The AWS library looks for credentials when it is opened, perhaps
+// over the network. The first request opens the library, and each further request tries again until that succeeds. So a
+// node can start while the credentials server is unavailable.
 type signer struct {
 	config  *sigv4.SigV4Config
 	next    http.RoundTripper
-	opening sharedCall[http.RoundTripper]
+	opening sharedFetch[http.RoundTripper]
 
 	mu   sync.Mutex
 	open http.RoundTripper // signs and sends requests; nil until the AWS library is open
@@ -24,7 +23,6 @@ type signer struct {
 func (s *signer) RoundTrip(req *http.Request) (*http.Response, error) {
 	rt, err := s.openSigner(req)
 	if err != nil {
-		_ = req.Body.Close()
 		return nil, err
 	}
 	resp, err := rt.RoundTrip(req)
@@ -36,9 +34,6 @@ func (s *signer) RoundTrip(req *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// credentialsTimeout bounds the search for credentials, which outlives the request that has started it.
-const credentialsTimeout = 30 * time.Second
-
 func (s *signer) openSigner(req *http.Request) (http.RoundTripper, error) {
 	s.mu.Lock()
 	open := s.open
@@ -46,9 +41,7 @@ func (s *signer) openSigner(req *http.Request) (http.RoundTripper, error) {
 	if open != nil {
 		return open, nil
 	}
-	return s.opening.do(req.Context(), func() (http.RoundTripper, error) {
-		ctx, cancel := context.WithTimeout(context.Background(), credentialsTimeout)
-		defer cancel()
+	return s.opening.do(req, func(ctx context.Context) (http.RoundTripper, error) {
 		rt, err := sigv4.NewSigV4RoundTripper(s.config, s.next, sigv4.WithContext(ctx))
 		if err != nil {
 			return nil, err
