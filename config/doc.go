@@ -29,7 +29,7 @@
 // Hash covers only values that differ from their defaults. A version with a new key then does not look like a node with another
 // configuration during a rolling upgrade.
 //
-// A remote_write section of Prometheus works as it is, once it has a name. Keys that cannot apply are ignored, with one warning for all.
+// A remote_write section of Prometheus works as it is, if it has one entry or names. Keys that cannot apply are ignored, with one warning for all.
 // Numbers that are too large are bounded, with a warning each. Keys without which nothing would be accepted (`azuread`,
 // `google_iam`) are errors.
 //

@@ -81,6 +81,7 @@ func (d *decoder) decodeFile(data []byte) (Config, []Warning, error) {
 	if root != nil && len(d.errs) == 0 { // otherwise the value of a missing variable would be reported too
 		d.decodeValue(root, reflect.ValueOf(&c).Elem(), "")
 		c.respellChoices()
+		c.nameOnlyDestination()
 	}
 	if len(d.errs) == 0 { // otherwise misspelt keys would also be reported as missing
 		for i := range c.RemoteWrite {

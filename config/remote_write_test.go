@@ -1,6 +1,7 @@
 package config_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -116,4 +117,17 @@ func TestFullBatchEndsOnlyAShortWait(t *testing.T) {
 		expect.NoError(t, err)
 		expect.Equal(t, queue, c.RemoteWrite[0].QueueConfig.FullBatch(), want)
 	}
+}
+
+func TestOnlyEntryNeedsNoName(t *testing.T) {
+	const url = "http://x/write"
+	byFile, byFlag := validConfig(t, "remote_write: [{url: '"+url+"'}]"), config.Default()
+	byFlag.AddRemoteWrite(url, "--remote-write.url")
+	expect.Equal(t, "name", byFile.RemoteWrite[0].Name, "remote-0")
+	expect.Equal(t, "hash", byFile.Hash(), byFlag.Hash())
+	expect.Equal(t, "a new URL blocks the backlog", byFile.RemoteWrite[0].Positional, false)
+
+	byFile.AddRemoteWrite("http://y/write", "--remote-write.url")
+	expect.Equal(t, "error with the flag too", fmt.Sprint(byFile.Validate()), "line 1: remote_write[0].name: this entry is "+
+		"called remote-0, and so is the destination of --remote-write.url; remove the flag, or give the entry another name")
 }

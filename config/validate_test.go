@@ -53,7 +53,8 @@ func TestValidateErrorsNameKeyAndLine(t *testing.T) {
 		{"sources:\n  overrides:\n    - failover_timeout: 0s\n      max_lag: 0s", `line 4: sources.overrides[0].max_lag: expected more than 0s, got 0s`},
 		{"standby:\n  margin: 0s", `line 2: standby.margin: expected more than the longest scrape interval and at most 15m, got 0s`},
 		{"standby:\n  margin: 16m", `line 2: standby.margin: expected more than the longest scrape interval and at most 15m, got 16m`},
-		{"remote_write:\n  - url: http://x", `line 2: remote_write[0].name: name is missing; for example: name: x`},
+		{lts("  - url: http://y"), `line 4: remote_write[1].name: name is missing: several destinations need names, because ` +
+			`each backlog is stored under a name (a single entry is called remote-0); for example: name: y`},
 		{"remote_write:\n  - name: a b\n    url: http://x", `line 2: remote_write[0].name: expected a name without spaces`},
 		{lts("  - name: a\n    url: http://y"), `line 4: remote_write[1].name: expected a unique name, got "a", which remote_write[0] also has`},
 		{"remote_write:\n  - name: a", `line 2: remote_write[0].url: expected a URL such as http://lts.example/api/v1/write, got ""`},
