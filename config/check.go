@@ -84,7 +84,14 @@ func (c *Config) check(list []func(*checker), now time.Time) ([]Warning, error) 
 	return found.warnings, joinErrors(found.errs)
 }
 
-// checkFilesExist reads each file that a key names: keys of files end in _file, here and in Prometheus' libraries.
+// namesFile reports whether the value of a key is a file that must exist. Such keys end in _file, here and in
+// Prometheus' libraries, except in azuread. Its token_file_path does not count, because that file exists only in a pod.
+func namesFile(key string) bool {
+	return strings.HasSuffix(key, "_file") || strings.HasSuffix(key, "certificate_path") ||
+		strings.HasSuffix(key, "certificate_key_path")
+}
+
+// checkFilesExist reads each file that a key names.
 func checkFilesExist(c *checker) {
 	visitFilePaths(reflect.ValueOf(c.Config).Elem(), "", func(key, path string) {
 		if _, err := os.ReadFile(path); err != nil {
@@ -116,7 +123,7 @@ func visitFilePaths(v reflect.Value, key string, visit func(key, path string)) {
 		fields := fieldsOf(v.Type())
 		for _, name := range slices.Sorted(maps.Keys(fields)) {
 			inner := v.FieldByIndex(fields[name].Index)
-			if strings.HasSuffix(name, "_file") && inner.Kind() == reflect.String && inner.String() != "" {
+			if namesFile(name) && inner.Kind() == reflect.String && inner.String() != "" {
 				visit(joinKeys(key, name), inner.String())
 			} else {
 				visitFilePaths(inner, joinKeys(key, name), visit)

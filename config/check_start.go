@@ -2,6 +2,7 @@ package config
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -44,7 +45,7 @@ func checkDestinationClients(c *checker) {
 	}
 	for i, r := range c.RemoteWrite {
 		if err := r.Login.Check(); err != nil {
-			c.fail(destinationKey(i, "tls_config"), "%s", err)
+			c.fail(fmt.Sprintf("remote_write[%d]", i), "%s", err)
 		}
 	}
 }

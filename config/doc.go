@@ -29,9 +29,9 @@
 // Hash covers only values that differ from their defaults. A version with a new key then does not look like a node with another
 // configuration during a rolling upgrade.
 //
-// A remote_write section of Prometheus works as it is, if it has one entry or names. Keys that cannot apply are ignored, with one warning for all.
-// Numbers that are too large are bounded, with a warning each. Keys without which nothing would be accepted (`azuread`,
-// `google_iam`) are errors.
+// A remote_write section of Prometheus works as it is; only several entries need names. Keys that cannot apply are
+// ignored, with one warning for all. Numbers that are too large are bounded, with a warning each. `google_iam` is an
+// error, because nothing would be accepted without it.
 //
 // Destinations of `--remote-write.url` come in addition to those of the file. If they replaced them, the others' backlogs would grow
 // because of a flag that was meant to add one.

@@ -1,8 +1,9 @@
 // Package auth holds the keys with which highlander connects and authenticates to a storage or a Prometheus server, and
 // adds their credentials to requests. The configuration, delivery and verify all use its type Login.
 //
-// login.go has the keys, and round_tripper.go builds the round tripper. token.go and sign.go wrap the libraries that
-// fetch credentials. A new authentication method needs a field in Login, and a case in methods and in NewRoundTripper.
+// login.go has the keys, and round_tripper.go builds the round tripper. token.go, azure.go and sign.go wrap the
+// libraries that fetch credentials. A new authentication method needs a field in Login, and a case in methods and in
+// NewRoundTripper.
 package auth
 
 import (
@@ -10,14 +11,16 @@ import (
 	"strings"
 
 	"github.com/prometheus/common/config"
+	"github.com/prometheus/prometheus/storage/remote/azuread"
 	"github.com/prometheus/sigv4"
 )
 
 // Login has the keys of a Prometheus remote_write entry for authentication, TLS and proxies.
 type Login struct {
 	// HTTP has basic_auth, authorization, oauth2, tls_config, proxy_url and similar keys.
-	HTTP  config.HTTPClientConfig `yaml:",inline"`
-	SigV4 *sigv4.SigV4Config      `yaml:"sigv4,omitempty"`
+	HTTP    config.HTTPClientConfig `yaml:",inline"`
+	SigV4   *sigv4.SigV4Config      `yaml:"sigv4,omitempty"`
+	AzureAD *azuread.AzureADConfig  `yaml:"azuread,omitempty"`
 }
 
 // Validate reports keys that contradict each other. It also replaces old keys, such as bearer_token, with their current
@@ -35,6 +38,9 @@ func (l *Login) Validate() error {
 // Check loads the certificates and resolves the secrets, as a client would. It contacts nothing.
 func (l *Login) Check() error {
 	_, err := config.NewRoundTripperFromConfig(l.HTTP, "check")
+	if err == nil && l.AzureAD != nil {
+		_, err = openAzure(l.AzureAD)()
+	}
 	return err
 }
 
@@ -53,6 +59,9 @@ func (l *Login) methods() (list []method) {
 	if a := l.SigV4; a != nil {
 		list = append(list, method{"sigv4", a.Region})
 	}
+	if a := l.AzureAD; a != nil {
+		list = append(list, method{"azuread", a.Cloud})
+	}
 	return list
 }
 
@@ -68,6 +77,16 @@ func (l *Login) Method() string {
 // SetDirectory resolves relative paths against dir.
 func (l *Login) SetDirectory(dir string) {
 	l.HTTP.SetDirectory(dir)
+	if l.AzureAD == nil {
+		return
+	}
+	if c := l.AzureAD.Certificate; c != nil {
+		c.CertificatePath = config.JoinDir(dir, c.CertificatePath)
+		c.CertificateKeyPath = config.JoinDir(dir, c.CertificateKeyPath)
+	}
+	if w := l.AzureAD.WorkloadIdentity; w != nil {
+		w.TokenFilePath = config.JoinDir(dir, w.TokenFilePath)
+	}
 }
 
 // Connection returns only the keys for TLS, proxies and the HTTP version.

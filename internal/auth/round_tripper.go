@@ -28,6 +28,9 @@ func NewRoundTripper(l Login, next http.RoundTripper, dial config.DialContextFun
 	case l.HTTP.OAuth2 != nil:
 		t.tokens = &tokens{&tokenCache{open: openOAuth2(l.HTTP.OAuth2, dial)}, t.own}
 		t.own = t.tokens
+	case l.AzureAD != nil:
+		t.tokens = &tokens{&tokenCache{open: openAzure(l.AzureAD)}, t.own}
+		t.own = t.tokens
 	case l.SigV4 != nil:
 		t.own = &signer{config: l.SigV4, next: t.own}
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// renewEvery is the minimum time between two replacements of a token after a 401. The 401 may concern only one
+	// renewEvery is the minimum time between two replacements of a library's transport. A 401 may concern only one
 	// tenant.
 	renewEvery = 10 * time.Second
 	// grantJWT is the grant type whose secret is a private key.
@@ -88,6 +88,7 @@ func (c *tokenCache) get(empty *http.Request) (token, error) {
 	}
 	echo, err := library.RoundTrip(empty)
 	if err != nil {
+		c.discard(library) // the next one reads the certificate again, which may have been renewed
 		return token{}, err
 	}
 	return token{echo.Header.Get("Authorization"), library}, nil

@@ -48,3 +48,29 @@ func TestAzureWithAClientSecret(t *testing.T) {
 	r.WaitDestination("azure", "to have the samples", func(d harness.Destination) bool { return d.Samples.Delivered > 0 })
 	expect.Equal(t, "a request had the token", written.Load() > 0, true)
 }
+
+// With these variables, the SDK asks only the mock for a token, and never Azure's metadata address.
+func TestAzureWithAManagedIdentity(t *testing.T) {
+	mock := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path == "/token":
+			_, _ = w.Write([]byte(`{"token_type":"Bearer","expires_in":3599,"access_token":"granted"}`))
+		case r.Header.Get("Authorization") != "Bearer granted":
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+	}))
+	defer mock.Close()
+	var file struct {
+		RemoteWrite []harness.Map `yaml:"remote_write"`
+	}
+	expect.NoError(t, yaml.Unmarshal([]byte(replaceTexts(t, blockAfterMark(t, "docs/storages.md", "azuread"),
+		"https://ENDPOINT.metrics.ingest.monitor.azure.com", mock.URL)), &file))
+
+	r := harness.NewRig(t, 1)
+	r.Nodes[0].Prefix = []string{
+		"env", "IDENTITY_ENDPOINT=" + mock.URL + "/token", "IDENTITY_HEADER=mock", "IDENTITY_SERVER_THUMBPRINT=",
+	}
+	r.Nodes[0].SetDestinations(file.RemoteWrite...)
+	r.Start().Source("a").Burst(1)
+	r.WaitDestination("azure", "to have the samples", func(d harness.Destination) bool { return d.Samples.Delivered > 0 })
+}

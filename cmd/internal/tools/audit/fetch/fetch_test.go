@@ -195,9 +195,16 @@ func TestLongListsOfValuesStayNarrow(t *testing.T) {
 
 func TestRedirectToAnotherHostGetsOnlyTheTenant(t *testing.T) {
 	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	// With these variables, the SDK asks only the mock for a token, and never Azure's metadata address.
+	t.Setenv("IDENTITY_ENDPOINT", serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"access_token": "t", "expires_in": 3600}`)
+	}).URL)
+	t.Setenv("IDENTITY_HEADER", "mock")
+	t.Setenv("IDENTITY_SERVER_THUMBPRINT", "")
 	const headers = "\nhttp_headers: {X-Scope-OrgID: {values: [team]}, X-Key: {secrets: [hidden]}}"
 	for _, login := range []string{
-		"sigv4: {region: north, access_key: ID, secret_key: KEY}", "basic_auth: {username: u, password: p}", "bearer_token: t",
+		"sigv4: {region: north, access_key: ID, secret_key: KEY}", "basic_auth: {username: u, password: p}",
+		"bearer_token: t", "azuread: {managed_identity: {}}",
 	} {
 		seen := make(chan string, 3)
 		e := serve(t, func(w http.ResponseWriter, r *http.Request) {
