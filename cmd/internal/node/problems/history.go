@@ -113,6 +113,14 @@ func (p Past) backlogHasShrunk(destination string, samples uint64, now time.Time
 	return true
 }
 
+// backlogHasGrownSince reports whether the backlog of a destination is larger than at the first point after a time. It
+// is false while there is no such point.
+func (p Past) backlogHasGrownSince(destination string, samples uint64, since time.Time) bool {
+	points := p.Backlogs[destination]
+	i := slices.IndexFunc(points, func(p Point) bool { return p.At.After(since) })
+	return i >= 0 && samples > points[i].Samples
+}
+
 // StartTime returns the time of the oldest recorded backlog size, where the plots begin, or now if there is none.
 func (p Past) StartTime(now time.Time) time.Time {
 	for _, points := range p.Backlogs {
