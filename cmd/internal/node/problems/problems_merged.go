@@ -15,7 +15,8 @@ func findSeriesMerged(l *Observation, report func(api.Problem)) {
 			Text: fmt.Sprintf("Source %s of %s sends several values of the replica label for one series: "+
 				"highlander removes that label, so these series are merged and lose samples", text.Name(merged.Source), GroupText(group)),
 			Detail: "The values include " + text.Names(merged.Values) + ".",
-			Action: "An exporter or a target probably has a label of that name. Use __replica__ as the replica label, in " +
+			Action: "If this server federates both servers of another pair, federate from only one of them. Otherwise an " +
+				"exporter or a target probably has a label of that name. Use __replica__ as the replica label then, in " +
 				"the servers' external_labels and in sources.labels, and remove the old name from both." + queueWarning,
 		})
 	}
