@@ -99,6 +99,7 @@ func TestProblemKeepsItsBeginning(t *testing.T) {
 }
 
 // A follower shows the leader's problems and logs none of them. When it becomes the leader, the problems keep their start times.
+// It then logs them once, so that its own log shows the outage.
 func TestProblemsSurviveTheLeader(t *testing.T) {
 	leader, follower := newLoggedList(), newLoggedList()
 	for i := range 5 {
@@ -115,6 +116,7 @@ func TestProblemsSurviveTheLeader(t *testing.T) {
 	follower.logged(t, "no_majority")
 	follower.updateAsLeader(after(65), "n1")
 	follower.since(t, after(0))
+	follower.logged(t, `msg="n1 at`)
 	follower.updateAsLeader(after(80), "n1")
 	follower.logged(t, `msg="n2 has a leader again after 59s`)
 	follower.updateAsLeader(after(90))
@@ -178,6 +180,7 @@ func TestNewLeaderResolvesNoProblemThatItCannotHaveFoundYet(t *testing.T) {
 	expect.Equal(t, "detail", m.Shown()[0].Detail, inheritedNote)
 	lead(130, lacksUp("lasting"))
 	expect.Equal(t, "detail once this leader has found it", m.Shown()[1].Detail, "")
+	m.logged(t, "msg=lasting")
 	lead(200, lacksUp("lasting"))
 	m.since(t, after(0))
 	m.logged(t, "resolved after 2m10s: fixed")
