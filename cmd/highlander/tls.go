@@ -19,6 +19,9 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/internal/tools/clusterplan"
 )
 
 // How many days certificates are valid by default.
@@ -50,7 +53,8 @@ func tlsCommand(p *program) *cli.Command {
 				Flags: []cli.Flag{directory(), days(caDays), force()}, Action: p.action(makeCA)},
 			{Name: "node", ArgsUsage: "NAME", Usage: "create NAME.crt and NAME.key, signed by ca.key",
 				Description: "Copy both files to the node (--cluster.tls.cert-file, --cluster.tls.key-file). Replacing them needs no restart.\n" +
-					"Nodes do not compare host names. --host is for clients that do, such as those of the web port.",
+					"Nodes do not compare host names. --host is for clients that do, such as those of the web port. Without --host,\n" +
+					"a renewed certificate keeps its names.",
 				Flags: []cli.Flag{
 					directory(),
 					&cli.StringSliceFlag{Name: "host", Usage: "`HOST` a name or IP address of the node, besides NAME; repeatable"},
@@ -82,21 +86,21 @@ func makeNodeCertificate(c *invocation) error {
 	if err != nil {
 		return fmt.Errorf("certificate authority: %w (\"highlander tls ca\" makes it)", err)
 	}
-	if err := checkNotRetired(ca.Leaf, c.String("dir"), name); err != nil {
+	dir, folder := c.String("dir"), filepath.Join(c.String("dir"), name)
+	if !clusterplan.HasNodeFolder(dir, name) {
+		if hasOwnCA(folder, name) {
+			return fmt.Errorf("the certificate in %s has its own CA: to renew it, add --dir %s; nothing was changed",
+				folder, text.ShellWord(folder))
+		}
+		if err := checkNotRetired(ca.Leaf, dir); err != nil {
+			return err
+		}
+		return makeCertificate(c, name, &ca, nodeTemplate(name, c.hostsToCertify(dir, name)...))
+	}
+	if err := checkNotRetired(ca.Leaf, dir, name); err != nil {
 		return err
 	}
-	hosts, folder := c.StringSlice("host"), filepath.Join(c.String("dir"), name)
-	old, err := tls.LoadX509KeyPair(filepath.Join(folder, name+".crt"), filepath.Join(folder, name+".key"))
-	if err != nil { // `cluster init` has written no folder for this node
-		return makeCertificate(c, name, &ca, nodeTemplate(name, hosts...))
-	}
-	if len(hosts) == 0 {
-		hosts = old.Leaf.DNSNames
-		for _, ip := range old.Leaf.IPAddresses {
-			hosts = append(hosts, ip.String())
-		}
-	}
-	if err := makeCertificate(c, name, &ca, nodeTemplate(name, hosts...)); err != nil {
+	if err := makeCertificate(c, name, &ca, nodeTemplate(name, c.hostsToCertify(folder, name)...)); err != nil {
 		return err
 	}
 	if !c.Bool("force") {
@@ -104,6 +108,27 @@ func makeNodeCertificate(c *invocation) error {
 		return nil
 	}
 	return renewFolder(c, folder, name)
+}
+
+// hasOwnCA reports whether a folder has the certificate NAME.crt and the key of a CA, as the guide's folder web does.
+// The cluster's CA must not sign its successor, which would then give full access to the cluster.
+func hasOwnCA(folder, name string) bool {
+	_, errKey := os.Stat(filepath.Join(folder, "ca.key"))
+	_, errCertificate := os.Stat(filepath.Join(folder, name+".crt"))
+	return errKey == nil && errCertificate == nil
+}
+
+// hostsToCertify returns the values of --host, or else the hosts of the existing certificate NAME.crt in dir.
+func (c *invocation) hostsToCertify(dir, name string) []string {
+	old := readCertificates(filepath.Join(dir, name+".crt"))
+	if c.IsSet("host") || len(old) == 0 {
+		return c.StringSlice("host")
+	}
+	hosts := old[0].DNSNames
+	for _, ip := range old[0].IPAddresses {
+		hosts = append(hosts, ip.String())
+	}
+	return hosts
 }
 
 // successorDir is where the manual's steps make the CA that replaces the one of a directory.

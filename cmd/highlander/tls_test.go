@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"io"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -161,4 +162,33 @@ func TestRetiredCASignsNothing(t *testing.T) {
 	}
 	p.check(t, renew, exitDone, "renewed the certificate")
 	expect.Equal(t, "the node's CA file", string(expect.Value(os.ReadFile(dir+"/n1/ca.crt"))), string(successor))
+}
+
+// The guide keeps the web certificate and its CA in the folder web, beside those of the nodes.
+func TestWebFolderIsNotANode(t *testing.T) {
+	t.Chdir(t.TempDir())
+	p := newTestProgram()
+	p.check(t, threeNodes, exitDone)
+	p.check(t, "tls ca --dir web", exitDone)
+	p.check(t, "tls node web --host central.example --dir web", exitDone)
+	p.check(t, "cluster init n4=10.0.0.4", exitDone, "Wrote n4/.")
+	before := readTree(t)
+	p.check(t, "tls node web --force", exitFailed, "add --dir web")
+	expect.Equal(t, "files are the same", maps.Equal(readTree(t), before), true)
+
+	expect.NoError(t, os.Remove("web/ca.key"))
+	p.check(t, "tls node web --force", exitDone)
+	expect.Equal(t, "the web certificate", readTree(t)["web/web.crt"], before["web/web.crt"])
+}
+
+func TestRenewedCertificateKeepsItsNames(t *testing.T) {
+	dir := makeCluster(t)
+	isFor := func(host string) bool {
+		return tlsConfig(t, dir, "n1").Certificates[0].Leaf.VerifyHostname(host) == nil
+	}
+	expect.NoError(t, os.Remove(filepath.Join(dir, "n1.key"))) // it was moved to the node
+	checkNow(t, "tls node n1 --force --dir "+dir, exitDone)
+	expect.Equal(t, "has the old names", isFor("n1.example") && isFor("10.0.0.1"), true)
+	checkNow(t, "tls node n1 --force --host other.example --dir "+dir, exitDone)
+	expect.Equal(t, "--host replaces them", isFor("other.example") && !isFor("n1.example"), true)
 }

@@ -65,10 +65,15 @@ func (n Node) isLocal() bool {
 	return n.Host() == "localhost" || err == nil && ip.IsLoopback()
 }
 
-// Read reads the folders that earlier runs of `cluster init` have written to dir. Such a folder has the name of its
-// node, a configuration file and a certificate. The plan lists these nodes as existing, and has all their cluster.join
-// addresses in joined. The file of the first full node, or else of a witness, becomes the template for new nodes, and
-// supplies the destinations.
+// HasNodeFolder reports whether dir has the folder of a node with this name. Such a folder has a configuration file
+// and the node's certificate.
+func HasNodeFolder(dir, name string) bool {
+	return exists(filepath.Join(dir, name, NodeFile)) && exists(filepath.Join(dir, name, name+".crt"))
+}
+
+// Read reads the folders that earlier runs of `cluster init` have written to dir. The plan lists these nodes as
+// existing, and has all their cluster.join addresses in joined. The file of the first full node, or else of a witness,
+// becomes the template for new nodes, and supplies the destinations.
 func Read(dir string) (*Plan, error) {
 	plan := &Plan{Dir: dir}
 	entries, err := os.ReadDir(dir)
@@ -77,7 +82,7 @@ func Read(dir string) (*Plan, error) {
 	}
 	for _, entry := range entries {
 		name := entry.Name()
-		if _, err := os.Stat(filepath.Join(dir, name, name+".crt")); err != nil {
+		if !HasNodeFolder(dir, name) {
 			continue
 		}
 		content, cfg, err := readNodeFile(filepath.Join(dir, name, NodeFile))
