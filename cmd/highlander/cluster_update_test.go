@@ -112,3 +112,19 @@ func TestJoinKeepsTheOperatorsNameForANode(t *testing.T) {
 	p.check(t, "cluster init --move c=10.0.0.9", exitDone, "also lists b.example:6746")
 	expect.Equal(t, "join", strings.Join(configOfNode(t, "a").Cluster.Join, " "), "10.0.0.1:6746 b.example:6746 10.0.0.9:6746")
 }
+
+func TestMovePrintsTheLineOfVerifyPrometheus(t *testing.T) {
+	t.Chdir(t.TempDir())
+	newTestProgram().check(t, "cluster init a=10.0.0.1 b=10.0.0.2 c=10.0.0.3", exitDone)
+	const verify = "verify: {prometheus: ['http://10.0.0.2:9090/p', 'http://10.0.0.21:9090'], query_url: 'http://lts'}\n"
+	for _, path := range []string{"a/highlander.yml", "b/highlander.yml"} {
+		write(t, path, readTree(t)[path]+verify)
+	}
+	p := newTestProgram()
+	p.check(t, "cluster init --move c=10.0.0.8", exitDone)
+	expect.Equal(t, "lines after the move of another machine", strings.Count(p.out.String(), "verify.prometheus"), 0)
+	p.check(t, "cluster init --move b=fd00::2", exitDone,
+		"set this key in a/highlander.yml and b/highlander.yml:\n"+
+			`    verify.prometheus: ["http://[fd00::2]:9090/p", "http://10.0.0.21:9090"]`)
+	expect.Equal(t, "the key is left as it is", strings.HasSuffix(readTree(t)["a/highlander.yml"], verify), true)
+}

@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/highlander-io/highlander/cmd/internal/text"
 )
@@ -106,6 +108,22 @@ func followHost(address string, from, to Node) string {
 		return net.JoinHostPort(to.Host(), port)
 	}
 	return address
+}
+
+// moveServers returns the URLs of Prometheus servers, with the new host for those on the machine of a moved node.
+func (p *Plan) moveServers(servers []string) []string {
+	moved := slices.Clone(servers)
+	for i, server := range servers {
+		address, err := url.Parse(server)
+		if err != nil {
+			continue
+		}
+		if k := slices.IndexFunc(p.moved, func(m move) bool { return m.from.Host() == address.Hostname() }); k >= 0 {
+			address.Host = strings.TrimSuffix(net.JoinHostPort(p.moved[k].to.Host(), address.Port()), ":")
+			moved[i] = address.String()
+		}
+	}
+	return moved
 }
 
 // updateJoin returns a cluster.join list with the moves and removals of the plan, and with all of required.

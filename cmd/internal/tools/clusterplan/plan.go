@@ -42,6 +42,8 @@ type Plan struct {
 	template        []byte   // new nodes copy all but its node-specific keys
 	destinations    []config.RemoteWrite
 	files           map[string]string // the paths that the template refers to, by key
+
+	servers map[string][]string // verify.prometheus of the existing nodes, by name
 }
 
 // Node is an existing or new node of a Plan.
@@ -75,7 +77,7 @@ func HasNodeFolder(dir, name string) bool {
 // existing, and has all their cluster.join addresses in joined. The file of the first full node, or else of a witness,
 // becomes the template for new nodes, and supplies the destinations.
 func Read(dir string) (*Plan, error) {
-	plan := &Plan{Dir: dir}
+	plan := &Plan{Dir: dir, servers: map[string][]string{}}
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -100,6 +102,7 @@ func Read(dir string) (*Plan, error) {
 		}
 		plan.Existing = append(plan.Existing, n)
 		plan.joined = append(plan.joined, cfg.Cluster.Join...)
+		plan.servers[name] = cfg.Verify.Prometheus
 	}
 	return plan, nil
 }

@@ -3,12 +3,15 @@ package clusterplan
 import (
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/config"
 )
 
 // nextSteps tells the operator what to do with the files of `cluster init`. A release test runs the indented commands.
@@ -39,6 +42,7 @@ func PrintNextSteps(out io.Writer, plan *Plan, proxy HAProxy, updates []Update) 
 			text.List(written), s.pathOf("ca.key"))
 	}
 	s.printUpdates(updates)
+	s.printMovedServers()
 	for _, n := range s.witnesses {
 		fmt.Fprintf(s.out, "%s is a witness. It never delivers, so it needs no credentials for the storage.\n", n.Name)
 	}
@@ -177,6 +181,27 @@ func (s nextSteps) printUpdates(updates []Update) {
 			fmt.Fprintf(s.out, "cluster.join also lists %s, which has no folder here. If that node is gone, delete it from each file.\n",
 				text.Printable(address))
 		}
+	}
+}
+
+// printMovedServers prints verify.prometheus if it names the old machine of a moved node. The files are not edited,
+// because the Prometheus server may have stayed there.
+func (s nextSteps) printMovedServers() {
+	files := map[string][]string{} // by the new value of the key
+	for _, n := range s.plan.Existing {
+		servers := s.plan.moveServers(s.plan.servers[n.Name])
+		if slices.Equal(servers, s.plan.servers[n.Name]) {
+			continue
+		}
+		for i := range servers {
+			servers[i] = strconv.Quote(config.RedactURL(servers[i]))
+		}
+		value := strings.Join(servers, ", ")
+		files[value] = append(files[value], s.pathOf(n.Name, NodeFile))
+	}
+	for _, value := range slices.Sorted(maps.Keys(files)) {
+		fmt.Fprintf(s.out, "\nverify.prometheus still has the old address. If that Prometheus server has moved too, "+
+			"set this key in %s:\n    verify.prometheus: [%s]\n", text.List(files[value]), value)
 	}
 }
 
