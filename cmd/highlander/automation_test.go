@@ -58,3 +58,18 @@ func TestCompletionOfNames(t *testing.T) {
 		expect.Equal(t, "request", request, "GET /v1/status")
 	}
 }
+
+func TestReloadSaysWhetherAnythingChanged(t *testing.T) {
+	a := newFakeAdmin(t)
+	for answer, want := range map[string]string{
+		`{"file": "h.yml", "changed": true}`:  "Reloaded h.yml. The changes are in effect.\n",
+		`{"file": "h.yml", "changed": false}`: "Reloaded h.yml. No setting has changed.\n",
+		`{"file": "h.yml"}`:                   "Reloaded h.yml.\n", // a node of 1.12.0
+		`{"file": "h.yml", "changed": false, "needs_restart": ["node.id"]}`: "Reloaded h.yml.\n" +
+			"Restart the node to apply node.id. All other changes are in effect.\n",
+	} {
+		a.answers["POST "+api.ReloadPath] = json.RawMessage(answer)
+		_, out, _ := a.do("config", "reload")
+		expect.Equal(t, answer, out, want)
+	}
+}

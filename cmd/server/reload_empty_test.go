@@ -1,9 +1,12 @@
 package server_test
 
 import (
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -29,4 +32,22 @@ func TestHalfWrittenFileIsNotReloaded(t *testing.T) {
 	n.configure("remote_write: []\n")
 	expect.NoError(t, n.Reload())
 	expect.Equal(t, "destinations that are left on purpose", len(n.Config().RemoteWrite), 0)
+}
+
+func TestReloadReportsWhetherASettingChanged(t *testing.T) {
+	file := "remote_write:\n- name: lts\n  url: " + newStorage(t).URL + "\n  basic_auth: {username: u, password: old}\n" +
+		"  write_relabel_configs: [{action: drop, source_labels: [team], regex: shop|search}]\n"
+	n := start(t, file)
+	for _, step := range []struct{ old, edit, want string }{
+		{"", "", "false"},
+		{"remote_write:", "# a comment\nremote_write:", "false"},
+		{"password: old", "password: new", "true"},
+		{"shop|search", "shop", "true"},
+		{"", "", "false"},
+	} {
+		file = strings.Replace(file, step.old, step.edit, 1)
+		n.configure(file)
+		_, answer := n.admin(http.MethodPost, api.ReloadPath, struct{}{})
+		expect.Equal(t, step.edit+": "+answer, strings.Contains(answer, `"changed": `+step.want), true)
+	}
 }

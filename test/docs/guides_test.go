@@ -151,7 +151,7 @@ func TestSettingsPageShowsRealOutput(t *testing.T) {
 	node := harness.NewNode(t, "n1", harness.DestinationAt("lts", "http://"+unused)).Start().WaitReady()
 	configure(t, node, replaceTexts(t, blockAfterMark(t, s.page, "settings"),
 		"lts.example", unused, "a:9090", unused+"/a", "b:9090", unused+"/b"))
-	node.Reload() // writes the file
+	node.WriteConfig()
 	s.means("/etc/highlander/highlander.yml", node.ConfigFile())
 	s.run(func(args ...string) harness.Result { return harness.Run(t, args...) })
 	s.run(node.Command)

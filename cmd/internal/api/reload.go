@@ -11,4 +11,6 @@ type Reload struct {
 	File         string   `json:"file"`
 	Warnings     []string `json:"warnings,omitempty"`
 	NeedsRestart []string `json:"needs_restart,omitempty"` // keys whose new values are not in effect yet
+	// Changed is true if the reload has changed a setting that is in effect. Nodes up to 1.12.0 omit it.
+	Changed *bool `json:"changed,omitempty"`
 }
