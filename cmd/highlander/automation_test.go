@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -46,6 +47,7 @@ func TestCompletionOfNames(t *testing.T) {
 	}
 	for line, want := range map[string]string{
 		"destination skip --yes": "lts\n", "gap list --destination": "lts\n", "destination pause lts": "",
+		"destination forget": "lts\n", "destination forget old": "lts\n",
 		"source pin": "$(a b)\n", "top --group": "$(a b)\n", "cluster remove": "n1\n", "cluster ok-to-stop": "n1\n",
 		"cluster leave": "", "tls node": "", "source": "", "source pin --storage.path /nowhere": "",
 	} {
@@ -56,6 +58,27 @@ func TestCompletionOfNames(t *testing.T) {
 	}
 	for _, request := range a.asked {
 		expect.Equal(t, "request", request, "GET /v1/status")
+	}
+}
+
+func TestForgetTakesSeveralNamesAndCanBeRepeated(t *testing.T) {
+	a := newFakeAdmin(t)
+	a.answers["GET /v1/status"] = api.Document{Destinations: []api.DestinationStatus{
+		{Name: "shop"}, {Name: "search", Backlog: api.Backlog{Samples: 70}},
+	}}
+	a.check(t, "destination forget shop search", exitFailed, "search never gets them. Nothing was changed.")
+	expect.Equal(t, "requests without --yes", strings.Join(a.asked, ", "), "GET /v1/status")
+	a.check(t, "destination forget shop search --yes", exitDone, "shop is forgotten.", "search is forgotten.")
+
+	a.answers["POST /v1/destination"] = map[string]string{"error": "want one of: rest"}
+	for status, want := range map[int]int{http.StatusNotFound: exitDone, http.StatusConflict: exitFailed} {
+		a.asked, a.status = nil, http.StatusOK
+		a.onRequest = func(n int) {
+			if n > 1 {
+				a.status = status
+			}
+		}
+		a.check(t, "destination forget shop search --yes", want, "want one of: rest")
 	}
 }
 

@@ -56,11 +56,11 @@ func (p *program) completeNames(app *cli.App, words []string) {
 func kindOfNextArgument(line *commandLine) string {
 	first, _, _ := strings.Cut(line.command.ArgsUsage, " ")
 	switch {
-	case len(line.args) > 0:
+	case len(line.args) > 0 && first != "NAME...":
 		return ""
 	case first == "GROUP":
 		return "group"
-	case first == "NAME" && strings.HasPrefix(line.name, "highlander destination "):
+	case strings.HasPrefix(first, "NAME") && strings.HasPrefix(line.name, "highlander destination "):
 		return "destination"
 	case first == "[NAME]", first == "NAME|UUID":
 		return "node"

@@ -1,12 +1,17 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"net/http"
+	"slices"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/cmd/internal/tools/client"
 )
 
 func destinationCommand(p *program) *cli.Command {
@@ -26,7 +31,9 @@ func destinationCommand(p *program) *cli.Command {
 			{Name: "skip", ArgsUsage: "NAME", Usage: "drop the backlog: the destination never gets it",
 				Flags:  adminFlags(yesFlag(), &cli.Uint64Flag{Name: "to", Usage: "`INDEX` last entry of the log to skip (default: the whole backlog)"}),
 				Action: p.action(dropBacklog("skip", "Dropped %s of the backlog of %s."))},
-			{Name: "forget", ArgsUsage: "NAME", Usage: "forget a destination that no configuration file names any more",
+			{Name: "forget", ArgsUsage: "NAME...", Usage: "forget destinations that no configuration file names any more",
+				Description: "An unknown name is reported, but is not an error, so the command can be repeated. With --output json, it\n" +
+					"prints one object for each name.",
 				Flags: adminFlags(yesFlag()), Action: p.action(dropBacklog("forget", "Dropped %s. Destination %s is forgotten."))},
 		},
 	}
@@ -49,31 +56,52 @@ func changeDestination(op, done string) func(*invocation) error {
 }
 
 // dropBacklog returns the function of `destination skip` or `destination forget`, which drop a backlog or a part of it. done is the message
-// after success.
+// after success. It changes nothing until the loss at every named destination is confirmed.
 func dropBacklog(op, done string) func(*invocation) error {
 	return func(c *invocation) error {
-		command := api.DestinationChange{Op: op, Name: c.Args().First(), To: c.Uint64("to")}
+		command := api.DestinationChange{Op: op, To: c.Uint64("to")}
 		doc, err := c.readReplicatedState()
 		if err != nil {
 			return err
 		}
+		var losses []string
 		for _, d := range doc.Destinations {
-			if d.Name != command.Name || d.Backlog.Samples+d.Samples.DeadLetter == 0 {
-				continue // no question is needed: an empty backlog loses nothing, and the node reports a wrong name
+			// An empty backlog loses nothing, and the node reports a wrong name.
+			if slices.Contains(c.Args().Slice(), d.Name) && d.Backlog.Samples+d.Samples.DeadLetter > 0 {
+				losses = append(losses, describeLoss(&d, command))
 			}
-			if err := c.confirm("%s", describeLoss(&d, command)); err != nil {
+		}
+		if len(losses) > 0 {
+			if err := c.confirm("%s", strings.Join(losses, " ")); err != nil {
 				return err
 			}
 		}
-		var effect api.Effect
-		if err := c.nodeClient().post("/v1/destination", command, &effect); err != nil {
-			return err
+		for _, name := range c.Args().Slice() {
+			command.Name = name
+			if err := c.sendDrop(command, done); err != nil {
+				return err
+			}
 		}
-		return c.out.printDone(struct {
-			api.DestinationChange
-			api.Effect
-		}{command, effect}, done, text.Count(effect.Samples, "sample"), command.Name)
+		return nil
 	}
+}
+
+// sendDrop sends a command of dropBacklog, and prints its effect. Forgetting an unknown destination succeeds, so that the
+// command can be repeated. The name may also be misspelled, so it prints the node's error, which lists the known ones.
+func (c *invocation) sendDrop(command api.DestinationChange, done string) error {
+	result := struct {
+		api.DestinationChange
+		api.Effect
+	}{DestinationChange: command}
+	err := c.nodeClient().post("/v1/destination", command, &result.Effect)
+	failed, wasSent := errors.AsType[*client.Error](err)
+	if wasSent && failed.Status == http.StatusNotFound && command.Op == "forget" {
+		return c.out.printDone(result, "Nothing to forget: %s", err)
+	}
+	if err != nil {
+		return err
+	}
+	return c.out.printDone(result, done, text.Count(result.Samples, "sample"), command.Name)
 }
 
 // describeLoss says which samples the destination will never get if the command is carried out.

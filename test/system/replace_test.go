@@ -258,8 +258,8 @@ func TestReloadChangesDestinations(t *testing.T) {
 	if d := r.Destination("second"); d.Cursor != cursor || d.Backlog.Samples == 0 {
 		t.Errorf("a blocked destination moved from %d to %+v", cursor, d)
 	}
-	if out := r.Nodes[1].CommandAfterElection("destination", "forget", "secnd"); out.Code != 1 || !strings.Contains(out.Stderr, "second") {
-		t.Errorf("forget of a wrong name: %+v, want status 1 and the right names", out)
+	if out := r.Nodes[1].CommandAfterElection("destination", "forget", "secnd"); out.Code != 0 || !strings.Contains(out.Stdout, "second") {
+		t.Errorf("forget of a wrong name: %+v, want status 0 and the right names", out)
 	}
 	r.Nodes[1].Must("destination", "forget", "second")
 	waitDestinations(r, "lts", "third")
