@@ -9,6 +9,7 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/replicas"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/verify"
 	"github.com/highlander-io/highlander/config"
 )
@@ -53,6 +54,7 @@ func (c *invocation) say(format string, args ...any) {
 // printReport prints, for each group, what was compared, the harmless differences, and the findings, which are the
 // faults in the storage.
 func (r *comparison) printReport(report *verify.Report) {
+	r.printUnread(report.Unread)
 	for _, g := range report.Groups {
 		r.say("Compared %s with %s, from %s to %s UTC.", report.Storage, describeServers(g), timeText(report.From), timeText(report.To))
 		r.say("%s", r.describeChecked(report, g))
@@ -67,6 +69,9 @@ func (r *comparison) printReport(report *verify.Report) {
 		}
 		for _, d := range g.Differences {
 			line := fmt.Sprintf("%s %s, such as %s", text.Count(d.Samples, "sample"), kindTexts[d.Kind], shortSeries(d))
+			if d.Kind == compare.StandbyRules && !report.Unread.IsZero() {
+				line += " (a skipped server may have been current)"
+			}
 			r.out.printWrapped("", "- ", text.EscapeUnprintable(line))
 			r.printReasons("  ", d.Reasons)
 		}
@@ -75,6 +80,20 @@ func (r *comparison) printReport(report *verify.Report) {
 			r.printFindings(g.Findings)
 		}
 		fmt.Fprintln(r.out)
+	}
+}
+
+// printUnread names the servers that a partial run has not read, and the groups that it has not compared at all.
+func (r *comparison) printUnread(unread replicas.Unread) {
+	for _, server := range unread.Servers {
+		r.say("Skipped a server: %s.", server.Reason)
+	}
+	for _, id := range unread.Groups {
+		name := text.Name(id.Name)
+		if id.Tenant != "" {
+			name += " of tenant " + text.Name(id.Tenant)
+		}
+		r.say("Group %s was not compared, because none of its servers was read.", name)
 	}
 }
 
@@ -266,6 +285,10 @@ func (r *comparison) printAdvice(report *verify.Report, refill string) {
 	}
 	for _, g := range report.Groups {
 		r.explainMerged(g)
+	}
+	if !report.Unread.IsZero() {
+		r.say("This run is partial, because %s. Samples that only a skipped server has may be missing, so no time counts as "+
+			"verified. Run the command again when all servers can be read.", report.Unread.Summary())
 	}
 	if refill != "" {
 		r.say("The storage is not complete. To send what is missing, run this on a node:")

@@ -60,6 +60,13 @@ func NewRun(request Request, configured *config.Verify) *Run {
 	}}
 }
 
+// MarkPartial records that the run could not read a server, and why. Such a run can only add findings.
+func (r *Run) MarkPartial(reason string) {
+	r.Selection.LacksServers = true
+	r.IsNarrowed = true
+	r.Failure = "the run was partial, because " + reason
+}
+
 // everySeries is a selector that makes verify check all series, even at a large site.
 const everySeries = `{__name__!=""}`
 

@@ -11,6 +11,8 @@ import (
 // Gaps is what the cluster knows of a group's gaps at the destination.
 type Gaps struct {
 	Listed []compare.Period // all of them, also those that are closed
+	// Refilled holds the periods in which any stored scrape comes from a refill.
+	Refilled []compare.Period
 	// Skipped holds the periods that an operator has skipped or acknowledged, unless this run asks for them.
 	Skipped []compare.Period
 	// NeedsSide is set if the run is about a specific gap. Nothing is then sent for a gap without a side (stored data

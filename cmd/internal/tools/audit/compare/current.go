@@ -44,8 +44,16 @@ func (s *Site) newTimeline(p Period, earlier *Timeline) *Timeline {
 	steps := int(p.Length()/step) + 1
 	l := &Timeline{from: p.From, current: make([]int, steps), isStored: make([]bool, steps)}
 	votes, stored := s.countVotes(l)
+	for _, gap := range s.refilled {
+		if gap.Overlaps(p) {
+			s.dropRefilledVotes(l, earlier, votes, gap.Widen(s.interval)) // each target's hole has its own edges
+		}
+	}
 	votes = sumNearby(votes, int(s.interval/step))
 	current := firstWinner(votes, slices.Index(stored, slices.Max(stored)))
+	if s.isPartlyRead { // until stored scrapes show otherwise
+		current = s.unread
+	}
 	if earlier != nil {
 		current = earlier.current[earlier.stepOf(p.From)]
 		l.keepGapsOf(earlier, s.interval)
@@ -62,6 +70,33 @@ func (s *Site) newTimeline(p Period, earlier *Timeline) *Timeline {
 		}
 	}
 	return l
+}
+
+// dropRefilledVotes removes the votes within a gap for all servers but the one that was current before it, if that
+// server has kept scraping.
+//
+// Suppose that a was current, and was down when the gap was refilled with the scrapes of b. Once a is back, these
+// scrapes look like a switchover to b, but the gap must still get the alerts and rule results of a.
+func (s *Site) dropRefilledVotes(l, earlier *Timeline, votes [][]int, gap Period) {
+	from := l.stepOf(gap.From)
+	before := make([]int, s.servers)
+	for _, ofStep := range votes[l.stepOf(gap.From-max(2*minute, 2*s.interval)):from] {
+		for server, count := range ofStep {
+			before[server] += count
+		}
+	}
+	current := winner(before, s.unread)
+	if slices.Max(before) == 0 && earlier != nil {
+		current = earlier.current[earlier.stepOf(gap.From)]
+	}
+	if current == s.unread || l.hasPause(current, gap, 2*s.interval) {
+		return
+	}
+	for _, ofStep := range votes[from : l.stepOf(gap.To)+1] {
+		own := ofStep[current]
+		clear(ofStep)
+		ofStep[current] = own
+	}
 }
 
 // keepGapsOf copies the gaps of the earlier timeline into the overlapping steps. If a gap crosses a full
@@ -138,8 +173,13 @@ func sumNearby(votes [][]int, reach int) [][]int {
 
 // serverInCharge returns the server whose samples belong in step i. That is normally current. Another server that is
 // scraping takes its place if current has not scraped for about silenceMax, or if current is the unread server and the
-// step lies in a gap.
+// step lies in a gap. In a partly read group, the unread server stays in charge of a gap, because it may return.
 func (s *Site) serverInCharge(l *Timeline, i, current int) int {
+	if t := l.timeOf(i); s.isPartlyRead && current == s.unread {
+		if l.isInGap(t, s.interval) || slices.ContainsFunc(s.refilled, func(p Period) bool { return p.Has(t) }) {
+			return current
+		}
+	}
 	silence := int(max(silenceMax, 2*s.interval) / step)
 	isRunning := func(at []bool) bool { return slices.Contains(at[max(i-silence, 0):min(i+2, len(at))], true) }
 	// Only the stored scrapes of the unread server are known, so it has no samples for a gap.
@@ -232,8 +272,11 @@ func (s *Site) Scraped() (periods []Period) {
 
 // isAuthoritative reports whether everything that a server had at t belongs in the storage, including its alerts and
 // rule results. That is false if one of its replicas was current at t. Outside a gap, it is also false near a
-// switchover, whose exact time is not known.
+// switchover, whose exact time is not known. In a partly read group, the unread server always counts as a replica.
 func (s *Site) isAuthoritative(server int, t int64) bool {
+	if s.isPartlyRead && s.CurrentAt(t) == s.unread {
+		return false
+	}
 	isReplica := s.areReplica[server]
 	if current := s.CurrentAt(t); isReplica[current] {
 		return current == s.unread && s.timeline.isInGap(t, s.interval) // that server has nothing for a gap

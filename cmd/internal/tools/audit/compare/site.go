@@ -20,6 +20,10 @@ type Ups struct {
 	Stored []Series // of Servers and Others, with their substitutes
 	// Earlier is the timeline of the period before, which overlaps this one by its margins. It may be nil.
 	Earlier *Timeline
+	// Refilled holds the periods in which any stored scrape comes from a refill, and so shows no switchover.
+	Refilled []Period
+	// IsPartlyRead is set if the group may have another server, which still has its samples but cannot be read now.
+	IsPartlyRead bool
 }
 
 // Site holds the targets of a group over a period, their scrapes, and which server was current. It is immutable, so
@@ -40,6 +44,9 @@ type Site struct {
 	// scrapedAt returns the target that was scraped, by server and time. An entry is nil if several targets were
 	// scraped at that time.
 	scrapedAt func() []map[int64]*target
+
+	refilled     []Period
+	isPartlyRead bool
 }
 
 // target is one label set of `up`.
@@ -57,6 +64,8 @@ func NewSite(ups Ups) *Site {
 	s := &Site{servers: len(ups.Servers) + 1, unread: len(ups.Servers), byInstance: map[string][]*target{}}
 	s.scrapedAt = sync.OnceValue(s.indexByTime)
 	s.sendsUp = map[string]bool{}
+	s.refilled = ups.Refilled
+	s.isPartlyRead = ups.IsPartlyRead
 	byLabels := map[uint64]*target{}
 	for server, list := range ups.Servers {
 		for i := range list {

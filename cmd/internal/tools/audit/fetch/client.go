@@ -151,12 +151,16 @@ func (e *statusError) Error() string {
 // do sends a request and returns the response if its status is 200. It retries failures that may be temporary.
 func (c *client) do(ctx context.Context, r request) (*http.Response, error) {
 	var waited time.Duration
+	began := time.Now()
 	for backoff := 250 * time.Millisecond; ; backoff = min(2*backoff, 10*time.Second) {
 		response, err := c.doOnce(ctx, r)
 		wait := backoff
 		var refused *statusError
 		if errors.As(err, &refused) {
 			wait = max(wait, refused.retryAfter)
+		}
+		if !c.hasResponded.Load() { // each attempt to connect to a machine that is switched off can take minutes
+			waited = time.Since(began)
 		}
 		waited += wait
 		if waited > c.patienceWith(err) {

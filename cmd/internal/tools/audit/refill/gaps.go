@@ -71,6 +71,13 @@ func (r *Run) closeGaps(ctx context.Context, plans []*verify.Plan) error {
 	}
 	for _, plan := range plans {
 		own := verify.GapsOf(gaps, r.Destination, plan.Tenant, plan.Group)
+		if plan.IsPartlyRead {
+			if len(missingIn(own, r.Gap)) > 0 {
+				r.Outcome.PartlyRead = append(r.Outcome.PartlyRead, fmt.Sprintf("The gaps of group %s stay open. If a server "+
+					"is permanently gone, run `highlander gap acknowledge ID`.", text.Name(plan.Group)))
+			}
+			continue
+		}
 		if sending := verify.GroupIn(doc, plan.Tenant, plan.Group).SendingSources(r.Now()); len(sending) > plan.Servers {
 			if len(missingIn(own, r.Gap)) > 0 {
 				r.Outcome.PartlyRead = append(r.Outcome.PartlyRead, describePartlyRead(plan, sending))

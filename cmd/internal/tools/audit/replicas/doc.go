@@ -3,6 +3,7 @@
 //
 //	node.go    what a node's configuration does to samples
 //	open.go    which servers form a group
+//	unread.go  which servers were not read, and which groups they may belong to
 //	entry.go   which entry of a server's remote_write is meant
 //	tenant.go  which tenant is read, and which one a refill would write to
 //	naming.go  the labels that a server's series has in the storage

@@ -24,6 +24,9 @@ type Group struct {
 	route
 	Servers []*Server
 	Storage *fetch.Storage
+	// IsPartlyRead is set if a server that is down or was omitted may belong to the group.
+	IsPartlyRead bool
+
 	options *Options
 	replica []string // the names of the replica labels
 

@@ -3,6 +3,7 @@ package replicas
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/fetch"
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -25,40 +27,52 @@ type Options struct {
 	Node          *Node // nil if none is named
 	// Group, if not nil, excludes the servers of all other groups.
 	Group *fsm.GroupID
-	// GroupSize is the number of servers that the cluster knows in Group, or 0.
-	GroupSize int
+	// GroupSizes has the number of sources that the cluster knows in each group. It is empty without a node.
+	GroupSizes map[fsm.GroupID]int
+	// Configured has the URLs in verify.prometheus, even if Servers come from flags.
+	Configured []string
 	// Ignored selects series that are treated as dropped by a rule. It matches a server's labels, including the
 	// external labels.
 	Ignored [][]*labels.Matcher
 	Now     func() time.Time
 }
 
-// Open reads the configuration of each server, and sorts the servers into groups.
-func Open(ctx context.Context, o Options) ([]*Group, error) {
+// Open reads the configuration of each server, and sorts the servers into groups. It skips servers that are down, and
+// fails if that leaves none.
+func Open(ctx context.Context, o Options) ([]*Group, Unread, error) {
 	node := cmp.Or(o.Node, DefaultNode(""))
 	op := &opener{options: &o, node: node, replica: slices.Clone(o.ReplicaLabels)}
 	for _, pair := range node.Sources.Labels {
 		op.replica = append(op.replica, pair.Replica)
 	}
 	pending := o.Servers
-	if o.GroupSize > 0 {
+	if o.Group != nil {
 		pending = op.addResponding(ctx)
 	}
+	var down []UnreadServer
+	var failures []error
 	for _, endpoint := range pending {
 		// Only a server itself can say which group it belongs to. But if the group is already complete, the remaining
 		// servers belong to other groups.
-		if o.GroupSize > 0 && len(op.groups) > 0 && len(op.groups[0].Servers) >= o.GroupSize {
+		if o.Group != nil && len(op.groups) > 0 && op.hasAllServers(op.groups[0]) {
 			break
 		}
-		if err := op.add(ctx, endpoint); err != nil {
-			return nil, err
+		err := op.add(ctx, endpoint)
+		if failure, isOfServer := errors.AsType[*fetch.Failure](err); isOfServer && failure.IsDown && ctx.Err() == nil {
+			down = append(down, UnreadServer{URL: config.ShowURL(endpoint.URL), Reason: failure.Summary})
+			failures = append(failures, err)
+		} else if err != nil {
+			return nil, Unread{}, err
 		}
 	}
-	if len(op.groups) == 0 {
-		return nil, fmt.Errorf("none of these servers writes to group %s of %s: name that group's servers with --prometheus",
-			text.Name(o.Group.Name), describeTenant(o.Group.Tenant))
+	if len(op.groups) > 0 {
+		return op.groups, op.markPartlyRead(down), nil
 	}
-	return op.groups, nil
+	if len(failures) > 0 {
+		return nil, Unread{}, errors.Join(failures...)
+	}
+	return nil, Unread{}, fmt.Errorf("none of these servers writes to group %s of %s: name that group's servers with --prometheus",
+		text.Name(o.Group.Name), describeTenant(o.Group.Tenant))
 }
 
 type opener struct {

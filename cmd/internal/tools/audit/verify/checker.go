@@ -3,6 +3,7 @@ package verify
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -53,16 +54,22 @@ type Checker struct {
 	options Options
 	groups  []*replicas.Group
 	judges  map[*replicas.Group]*absence.Judge // nil until the first comparison
+	unread  replicas.Unread
+	// refilled has the holes that Refill has sent samples for, in the groups that are partly read.
+	refilled map[*replicas.Group][]compare.Period
 }
 
 // Open reads the configuration of each server, and sorts the servers into groups.
 func Open(ctx context.Context, o Options) (*Checker, error) {
-	groups, err := replicas.Open(ctx, o.Options)
+	groups, unread, err := replicas.Open(ctx, o.Options)
 	if err != nil {
 		return nil, err
 	}
-	return &Checker{options: o, groups: groups}, nil
+	return &Checker{options: o, groups: groups, unread: unread, refilled: map[*replicas.Group][]compare.Period{}}, nil
 }
+
+// Unread returns the servers that make the run partial, if any.
+func (c *Checker) Unread() replicas.Unread { return c.unread }
 
 // CheckTenants returns an error if a refill might write to a different tenant than it reads from.
 func (c *Checker) CheckTenants() error {
@@ -111,8 +118,11 @@ func (c *Checker) newWalk(g *replicas.Group, scope Scope, needsSample bool) *wal
 	if scope.Backlog != nil {
 		o.Backlog = append(scope.Backlog(g.Tenant, g.Name), scope.Buffers.periodsOf(g.ID())...)
 	}
+	o.Refilled = c.refilled[g]
 	if scope.Gaps != nil {
-		c.judges[g].SetGaps(scope.Gaps(g.Tenant, g.Name))
+		gaps := scope.Gaps(g.Tenant, g.Name)
+		c.judges[g].SetGaps(gaps)
+		o.Refilled = slices.Concat(o.Refilled, gaps.Refilled)
 	}
 	return walk.New(g, c.judges[g], o)
 }

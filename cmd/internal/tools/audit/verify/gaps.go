@@ -6,6 +6,7 @@ import (
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/absence"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/fsm"
 )
 
 // GapsOf returns the final gaps that concern a group at a destination. A gap that is still ongoing has no ID yet, and
@@ -19,6 +20,21 @@ func GapsOf(gaps []api.Gap, destination, tenant, group string) []api.Gap {
 // PeriodOf converts a period of the API, which includes its end.
 func PeriodOf(p api.Period) compare.Period {
 	return compare.Period{From: p.From.UnixMilli(), To: p.To.UnixMilli() + 1}
+}
+
+// refilledIn returns the periods of a gap in which the storage can only have scrapes from a refill. There are none if
+// the gap consists of dropped or refused samples, because others of the same time may have been delivered.
+func refilledIn(gap *api.Gap) (periods []compare.Period) {
+	if gap.Destination != "" && !gap.IsOwnFault() {
+		return nil
+	}
+	if gap.ClosedBy == fsm.ClosedByRefill {
+		return []compare.Period{PeriodOf(api.Period{From: gap.From, To: gap.To})}
+	}
+	for _, p := range gap.Missing {
+		periods = append(periods, PeriodOf(p))
+	}
+	return periods
 }
 
 // DescribeGaps converts a group's gaps for package absence. named is the ID of the gap that the run is about, or 0. The
@@ -35,6 +51,7 @@ func DescribeGaps(gaps []api.Gap, named uint64) absence.Gaps {
 		if gap.ID == named {
 			described.Named = described.Listed[len(described.Listed)-1]
 		}
+		described.Refilled = append(described.Refilled, refilledIn(gap)...)
 		if !gap.IsDismissed() {
 			continue
 		}

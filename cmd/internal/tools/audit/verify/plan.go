@@ -18,12 +18,14 @@ const RefillMargin = minute
 // Plan says which periods of a group a refill reads.
 type Plan struct {
 	Tenant, Group string
-	Servers       int // how many of the group's servers are read
+	Servers       int  // how many of the group's servers are read
+	IsPartlyRead  bool // a server that is down or was omitted may belong to the group
 	Periods       []compare.Period
 	Oldest        int64 // the time of the oldest sample that is known to be missing
 	Estimate      int   // of the samples to send
 
 	group   *replicas.Group
+	missing []compare.Period // the holes that the comparison has found
 	scraped []compare.Period // the parts of Periods in which a server has scraped, and all series were compared
 	unsent  []compare.Period // the parts in which samples were left out
 	// expectedStored is the number of samples that the storage has in Periods once it has all that was sent.
@@ -52,8 +54,8 @@ func (c *Checker) Plan(report *Report, scope compare.Period, gapsOf func(tenant,
 	for i, g := range c.groups {
 		r := report.Groups[i]
 		plan := &Plan{
-			Tenant: g.Tenant, Group: g.Name, Servers: c.CountServers(g.ID()),
-			Oldest: math.MaxInt64, Estimate: r.MissingEstimate, group: g,
+			Tenant: g.Tenant, Group: g.Name, Servers: c.CountServers(g.ID()), IsPartlyRead: g.IsPartlyRead,
+			Oldest: math.MaxInt64, Estimate: r.MissingEstimate, group: g, missing: r.missing,
 		}
 		var periods []compare.Period
 		for _, p := range slices.Concat(r.missing, gapsOf(g.Tenant, g.Name)) {

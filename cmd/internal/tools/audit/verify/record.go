@@ -22,6 +22,9 @@ func (r *Report) Record(run *proof.Run) {
 	for _, g := range r.Groups {
 		run.ByGroup = append(run.ByGroup, g.seen)
 	}
+	if !r.Unread.IsZero() {
+		run.MarkPartial(r.Unread.Summary())
+	}
 }
 
 // LeavesOut reports whether some series count as left out of a gap on purpose. These series are also missing next to

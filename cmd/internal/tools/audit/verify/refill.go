@@ -66,6 +66,9 @@ func (c *Checker) Refill(ctx context.Context, scope Scope, plans []*Plan, send S
 			}
 		}
 		f.plan.unsent = append(f.plan.unsent, f.judge.GapsWithoutSide()...)
+		if f.plan.IsPartlyRead {
+			c.refilled[f.plan.group] = f.plan.missing
+		}
 	}
 	return f.done, nil
 }

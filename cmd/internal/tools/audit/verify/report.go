@@ -7,6 +7,7 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/internal/proof"
 	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
+	"github.com/highlander-io/highlander/cmd/internal/tools/audit/replicas"
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -15,7 +16,7 @@ const (
 	Complete = fsm.VerifyComplete
 	Findings = fsm.VerifyFindings // the storage has missing or wrong data
 	Waiting  = fsm.VerifyWaiting  // everything that is missing is still in transit
-	Failed   = fsm.VerifyFailed   // the comparison could not be made
+	Failed   = fsm.VerifyFailed   // the comparison could not be made, or lacks a server and has found nothing
 )
 
 // Report is the outcome of Verify.
@@ -27,6 +28,8 @@ type Report struct {
 	Groups  []*GroupReport `json:"groups"`
 	// Ignored has the selectors of the series that were neither checked nor sent.
 	Ignored []string `json:"ignored,omitempty"`
+	// Unread is set if the run is partial. The result is then never Complete.
+	Unread replicas.Unread `json:"unread,omitzero"`
 }
 
 // GroupReport is the part of a Report about one group of servers.
@@ -88,9 +91,12 @@ type Finding struct {
 func timeOf(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 
 // judge returns the overall result: Complete without faults, Waiting if all faults are samples in transit, and
-// otherwise Findings.
+// otherwise Findings. A partial run without faults has Failed.
 func (r *Report) judge() string {
 	result := Complete
+	if !r.Unread.IsZero() {
+		result = Failed
+	}
 	for _, g := range r.Groups {
 		for _, f := range g.Findings {
 			if result = ResultOf(f.Kind); result == Findings {

@@ -37,6 +37,7 @@ func (c *Checker) verify(ctx context.Context, scope Scope, selectors [][]*labels
 		return nil, err
 	}
 	report := &Report{From: timeOf(scope.Period.From), To: timeOf(scope.Period.To), Storage: c.groups[0].Storage.Name()}
+	report.Unread = c.unread
 	for _, selector := range c.options.Ignored {
 		report.Ignored = append(report.Ignored, fetch.SelectorOf(selector))
 	}

@@ -22,6 +22,7 @@ const (
 // Options say how a group is read.
 type Options struct {
 	Backlog     []compare.Period // whose samples may still arrive without a refill
+	Refilled    []compare.Period // in which any stored scrape comes from a refill
 	NeedsSample bool             // each window reads its sample, also where `up` is complete
 	Reads       int              // how many reads may run at once
 	SliceWeight int              // about how many samples of a server are compared at once; 0 is the default

@@ -52,6 +52,8 @@ func (w *Window) read(ctx context.Context, earlier *compare.Timeline) error {
 	}
 	v := w.overview
 	ups := compare.Ups{Period: v.Seen, Servers: w.Ups, Earlier: earlier}
+	ups.Refilled = w.options.Refilled
+	ups.IsPartlyRead = w.group.IsPartlyRead
 	newSite := func() *compare.Site {
 		ups.Stored = slices.Concat(v.Stored, v.Substitutes)
 		w.Site = compare.NewSite(ups)
