@@ -45,9 +45,13 @@ func (p *Proof) Due(now time.Time, known fsm.Period, every time.Duration) (due f
 	due = fsm.Period{From: p.SettledTo, To: known.To}
 	switch {
 	case p.CheckedTo == 0, p.CheckedTo > now.Add(fsm.FutureMax).UnixMilli():
-		due.From = max(known.To-length, known.From) // the cluster cannot have lost older samples
+		due.From = known.To - length
+		if p.CheckedTo == 0 && p.Failure != "" { // the period of the first run, at CheckedAt, is still to be checked
+			due.From = max(due.From-max(now.UnixMilli()-p.CheckedAt, 0), oldest)
+		}
+		due.From = max(due.From, known.From) // the cluster cannot have lost older samples
 		return due, due.To-due.From >= minute
-	case p.AwaitedTo > max(p.CheckedTo, oldest) && p.Last.Result != fsm.VerifyFailed:
+	case p.AwaitedTo > max(p.CheckedTo, oldest) && p.Last.Result != fsm.VerifyFailed && p.Failure == "":
 		// While the destination is behind, a longer period would only show more samples in transit.
 		due.To = min(due.To, p.AwaitedTo+999) // a command takes whole seconds
 	case known.To-p.CheckedTo < length-minute/2:
