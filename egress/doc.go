@@ -6,8 +6,8 @@
 // its pauses and whether it fails at present. What the storage has shown is in the destination's one memory, and all lanes
 // pass its one gate.
 //
-// This package has the life cycle, the status, skip, replay and newest_first. delivery.go wires the packages below
-// internal, each of which imports only those above it:
+// This package has the life cycle, the status, skip, replay, newest_first and the reports to a central highlander.
+// delivery.go wires the packages below internal, each of which imports only those above it:
 //
 //	chance   the one source of random choices, which a simulation can seed
 //	backlog  the lanes, and the log as one of them sees it

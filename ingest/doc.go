@@ -24,6 +24,7 @@
 //	sender.go     what is known about the retries of each sender
 //	forward.go    on a follower: the leader handles the request and answers
 //	probe.go      test requests of another highlander end here; capabilities.go identifies this one in responses
+//	              and site_report.go keeps what a site reports about itself in such a request
 //	body.go       reads the body, within limits of time and memory
 //	compact.go    restores a body that another highlander has sent in the compact encoding
 //	route         Admit: a standby's request goes into the standby buffer, on two nodes ─▶ 202

@@ -1,6 +1,7 @@
 package docs
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/highlander-io/highlander/internal/sitelink"
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
@@ -146,7 +148,7 @@ func waitSeries(t *testing.T, server, query string, want int) {
 
 // No alert fires while nothing is wrong. The page about metrics and the dashboard match what a cluster shows. So that the cluster has every
 // metric, the test causes a switchover, a rejected series, refused series, an unexamined sample and samples that relabelling drops.
-// For the same reason, one node is a witness.
+// For the same reason, one node is a witness, and a site reports a problem.
 func TestPagesMatchARunningCluster(t *testing.T) {
 	r := harness.NewRig(t, 3)
 	to := r.Storage.Destination()
@@ -165,6 +167,7 @@ func TestPagesMatchARunningCluster(t *testing.T) {
 		t.Fatalf("a series without a name: %d %s", status, answer)
 	}
 	causeUnexaminedSample(t, r)
+	reportAsSite(t, r.Nodes[0])
 	t.Run("metrics", func(t *testing.T) { checkMetricsPage(t, r.Cluster) })
 	t.Run("dashboard", func(t *testing.T) { checkDashboardQueries(t, "http://"+p.Web) })
 }
@@ -180,4 +183,18 @@ func causeUnexaminedSample(t *testing.T, r *harness.Rig) {
 	status, response = r.Write(r.Nodes[0], group, "b", point)
 	expect.Equal(t, "status for the standby ("+response+")", status, http.StatusAccepted)
 	r.CommandUntilDone("source", "pin", group, "b")
+}
+
+// reportAsSite sends a sample and then a report with every field, as another highlander does.
+func reportAsSite(t *testing.T, centre *harness.Node) {
+	report := sitelink.Report{Nodes: 3, Problems: []sitelink.Problem{{Kind: "node_down"}}, OutageCoveredSeconds: new(uint64(9))}
+	for _, points := range [][]harness.Point{{harness.NewPoint("__name__", "at_the_site")}, nil} {
+		url := centre.WriteURL() + "?highlander_group=east&highlander_source=site"
+		request := expect.Value(http.NewRequestWithContext(t.Context(), http.MethodPost, url, bytes.NewReader(harness.EncodeV1(points))))
+		request.Header.Set("User-Agent", "highlander/1.13.0")
+		request.Header.Set(sitelink.HeaderReport, report.Encode())
+		response := expect.Value(http.DefaultClient.Do(request))
+		expect.NoError(t, response.Body.Close())
+		expect.Equal(t, "status", response.StatusCode, http.StatusNoContent)
+	}
 }

@@ -79,6 +79,8 @@ func awaitedMetrics(t *testing.T) []string {
 		"highlander_destination_samples_dropped_total",
 		"highlander_group_samples_rejected_total",
 		"highlander_group_standby_samples_unexamined_total",
+		"highlander_problem_info",
+		"highlander_site_problem",
 	}
 	if !*update {
 		for _, row := range metricRow.FindAllStringSubmatch(readPage(t, "docs/metrics.md"), -1) {

@@ -66,19 +66,20 @@ func TestSilentSiteIsReportedUntilItReturnsOrIsForgotten(t *testing.T) {
 	expect.EventuallyWithin(t, 5*time.Minute, "a silent site", func() error {
 		return expect.ErrorUnless(centre.Status().Problem("site_silent").Kind != "", "there is none")
 	})
-	waitSilentGroups(centre, "east west")
+	waitSilentGroups(centre, "east west once")
 
 	centre.Kill()
 	centre.Start().WaitReady()
-	waitSilentGroups(centre, "east west")
+	waitSilentGroups(centre, "east west once")
 
 	replaced := centre.Followers()[0]
 	centre.Replace(replaced)
-	waitSilentGroups(centre, "east west")
+	waitSilentGroups(centre, "east west once")
 	centre.MakeLeader(replaced)
 	sites["east"].Start()
-	waitSilentGroups(centre, "west")
-	requireText(t, replaced.Must("status"), "Site west has stopped sending", "source forget west site", "ago (silent)")
+	waitSilentGroups(centre, "west once")
+	requireText(t, replaced.Must("status"), "Site west has stopped sending", "source forget west site")
+	requireText(t, replaced.Must("status", "--wide"), "ago (silent)")
 
 	// A new leader first waits two minutes for a request of the source.
 	expect.EventuallyWithin(t, 3*time.Minute, "west to be forgotten", func() error {
@@ -86,7 +87,7 @@ func TestSilentSiteIsReportedUntilItReturnsOrIsForgotten(t *testing.T) {
 		r := replaced.Command("source", "forget", "west", "site")
 		return expect.ErrorUnless(r.Code == 0, "%s", r.Stderr)
 	})
-	waitSilentGroups(centre, "")
+	waitSilentGroups(centre, "once")
 }
 
 // sendAsManySites imitates 200 sites until the test ends. shop-190 to shop-194 stop after four scrapes, and shop-180 and

@@ -8,6 +8,7 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
 	"github.com/highlander-io/highlander/cmd/internal/node/problems"
+	"github.com/highlander-io/highlander/internal/sitelink"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -145,4 +146,23 @@ func TestPageShowsWitnesses(t *testing.T) {
 		document := api.Document{Cluster: api.ClusterStatus{Leader: "n1", Nodes: []api.MemberStatus{witness}}}
 		expect.Equal(t, want+" in the diagram and the table", strings.Count(renderPage(t, document, false), want), 2)
 	}
+}
+
+func TestPageFindsAnySiteAndShowsItsWordsAsText(t *testing.T) {
+	var document api.Document
+	for i := range 1000 {
+		document.Groups = append(document.Groups, api.GroupStatus{Name: fmt.Sprintf("shop%03d", i), Site: true, Report: &api.SiteReport{}})
+	}
+	document.Groups[900].Report.Problems = []sitelink.Problem{{Kind: "node_down", Severity: api.Warning, Subject: "<b>n2"}}
+	sites := func(search string) string {
+		var out strings.Builder
+		expect.NoError(t, page.ExecuteTemplate(&out, "sites", newPageData(document, problems.Past{}, time.Now(), search, false)))
+		return out.String()
+	}
+	first, _, _ := strings.Cut(sites(""), "shop000")
+	for _, want := range []string{`type="search"`, "shop900", `<a href="runbook#node-down">node is down: &lt;b&gt;n2</a>`} {
+		expect.Equal(t, "above the healthy sites: "+want, strings.Contains(first, want), true)
+	}
+	expect.Equal(t, "folded", strings.Contains(sites(""), "Show 990 more sites"), true)
+	expect.Equal(t, "rows for one name", strings.Count(sites("SHOP777"), `class="name"`), 1)
 }
