@@ -19,7 +19,11 @@ groups:
           )
         for: 2m
         annotations: &problem
-          summary: "highlander has a problem: {{ $labels.kind }}"
+          summary: >-
+            highlander has a problem: {{ $labels.kind }}
+            {{- range $i, $s := printf "max by (subject) (highlander_problem_info{cluster=%q,namespace=%q,job=%q,kind=%q,severity=%q})"
+            $labels.cluster $labels.namespace $labels.job $labels.kind $labels.severity | query | sortByLabel "subject" }}
+            {{- if $i }},{{ else }} at{{ end }} {{ label "subject" $s }}{{ end }}
           description: "`highlander status` or any node's status page shows what is wrong, when it began, and what to do."
           runbook_url: 'https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#{{ reReplaceAll "_" "-" $labels.kind }}'
       - alert: HighlanderProblem
@@ -59,10 +63,10 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "destination {{ $labels.destination }} is {{ $value | humanizeDuration }} behind"
+          summary: "destination {{ $labels.destination }} was up to {{ $value | humanizeDuration }} behind in the last five minutes"
           description: >-
-            Queries and rules at the storage do not see the samples that are still waiting in highlander. `highlander status` shows
-            the cause and how long the disk will last. `highlander destination history` lists the outages.
+            Queries and rules at the storage do not see samples while they wait in highlander. `highlander status` shows whether
+            any still wait, why, and how long the disk will last. `highlander destination history` lists the outages.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#destination-behind
       - alert: HighlanderGroupSilent
         # One alert for each group; replaces the kind site_silent. The metric is absent while there is no leader. The second
@@ -81,6 +85,23 @@ groups:
             Check its Prometheus servers or, for a remote site, its link and its highlander. A site's alert lasts until the site
             sends again, or until you run `highlander source forget`.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#site-silent
+      - alert: HighlanderSiteProblem
+        # On a central highlander: one alert for each remote site and kind, with the site's severity. The metrics are absent
+        # while there is no leader. The second part then keeps the alert, for up to half an hour.
+        expr: |
+          max by (cluster, namespace, job, tenant, group, kind, severity) (
+            max_over_time(highlander_site_problem{kind!~"destination_unconfigured|feature_level_held"}[2m])
+            or ALERTS{alertname="HighlanderSiteProblem"}
+              and on (cluster, namespace, job) last_over_time(highlander_group_silent[30m])
+              unless on (cluster, namespace, job) highlander_group_silent
+          )
+        for: 10m
+        annotations:
+          summary: "site {{ $labels.group }} reports a problem: {{ $labels.kind }}"
+          description: >-
+            The central status page shows the site's last report. `highlander status` at the site shows the details, and what
+            to do.
+          runbook_url: 'https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#{{ reReplaceAll "_" "-" $labels.kind }}'
       - alert: HighlanderGap
         # Replaces the kinds group_gap and destination_gap, and names the group and destination. A listed gap is final, so no `for`.
         expr: max by (cluster, namespace, job, tenant, group, destination, cause) (highlander_gap_problems) > 0
@@ -156,8 +177,9 @@ groups:
         annotations:
           summary: 'Prometheus finds no node of {{ or $labels.job "highlander" }}'
           description: >-
-            All pods are gone or cannot be scheduled, or the scrape configuration does not select them. If the cluster was removed
-            on purpose, silence this alert for a day.
+            If the nodes' metrics come from a remote site, its link may be down. Otherwise the scrape configuration does not
+            select the nodes or, on Kubernetes, there are no pods. If the cluster was removed on purpose, silence this alert for
+            a day.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#highlander-down
       - alert: HighlanderWritesRejected
         # Standbys also get a 503 when there is no room for their samples. Those responses are not worth a page.

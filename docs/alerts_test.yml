@@ -41,6 +41,10 @@ tests:
       - {series: 'highlander_problem{job="highlander",instance="n2",kind="no_majority",severity="critical"}', values: '0x60'}
       - {series: 'highlander_problem{job="highlander",instance="n1",kind="node_down",severity="warning"}', values: '0x10 1x5 0x10 1x35'}
       - {series: 'highlander_problem{job="highlander",instance="n2",kind="node_down",severity="warning"}', values: '0x10 1x5 0x10 1x35'}
+      - {series: 'highlander_problem_info{job="highlander",instance="n1",kind="node_down",severity="warning",subject="n4"}', values: '1x60'}
+      - {series: 'highlander_problem_info{job="highlander",instance="n1",kind="node_down",severity="warning",subject="n3"}', values: '1x60'}
+      - {series: 'highlander_problem_info{job="highlander",instance="n2",kind="node_down",severity="warning",subject="n3"}', values: '1x60'}
+      - {series: 'highlander_problem_info{job="highlander-2",instance="m1",kind="node_down",severity="warning",subject="m2"}', values: '1x60'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
@@ -59,7 +63,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: highlander, kind: node_down, severity: warning}
             exp_annotations:
-              summary: "highlander has a problem: node_down"
+              summary: "highlander has a problem: node_down at n3, n4"
               description: "`highlander status` or any node's status page shows what is wrong, when it began, and what to do."
               runbook_url: "https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#node-down"
 
@@ -509,3 +513,45 @@ tests:
                 node, or fix the destination.
               runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#witness-filling
       - {eval_time: 50m, alertname: HighlanderWitnessFilling}
+
+  - name: "a site's problem has its own alert, which survives an election and a restart of the centre, and ends with the problem"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x60'}
+      - {series: 'highlander_group_silent{job="highlander",instance="n1",group="east"}', values: '0x14 stale 0x3 stale _x14 0x25'}
+      - {series: 'highlander_site_problem{job="highlander",instance="n1",group="east",kind="node_down",severity="warning"}', values: '1x14 stale 1x3 stale _x14 1x5 stale'}
+      - {series: 'highlander_site_problem{job="highlander",instance="n1",group="ended",kind="node_down",severity="warning"}', values: '_x5 1x5 stale'}
+      - {series: 'highlander_site_problem{job="highlander",instance="n1",group="held",kind="feature_level_held",severity="warning"}', values: '1x14 stale'}
+    promql_expr_test:
+      - expr: sum by (alertname, group) (count_over_time(ALERTS{alertstate="firing"}[29m30s]))
+        eval_time: 39m
+        exp_samples:
+          - {labels: '{alertname="HighlanderSiteProblem",group="east"}', value: 30}
+      - expr: count by (alertname) (ALERTS)
+        eval_time: 44m
+        exp_samples: []
+    alert_rule_test:
+      - alertname: HighlanderSiteProblem
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: highlander, group: east, kind: node_down, severity: warning}
+            exp_annotations:
+              summary: "site east reports a problem: node_down"
+              description: "The central status page shows the site's last report. `highlander status` at the site shows the details, and what to do."
+              runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#node-down
+
+  - name: "the alert for an outage is still true after the backlog was delivered"
+    interval: 1m
+    input_series:
+      - {series: 'highlander_destination_lag_seconds{job="highlander",instance="n1",destination="lts"}', values: '0+60x13 0x10'}
+    alert_rule_test:
+      - alertname: HighlanderDestinationBehind
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {job: highlander, destination: lts, severity: warning}
+            exp_annotations:
+              summary: "destination lts was up to 13m 0s behind in the last five minutes"
+              description: >-
+                Queries and rules at the storage do not see samples while they wait in highlander. `highlander status` shows whether
+                any still wait, why, and how long the disk will last. `highlander destination history` lists the outages.
+              runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#destination-behind

@@ -67,6 +67,27 @@ local timeline(title, targets, states, width=24, height=8, empty=null, descripti
     options: { showValue: 'never', mergeValues: true, rowHeight: 0.9, legend: legend, tooltip: { mode: 'single', sort: 'none' } },
   };
 
+// table shows present values, one row for each tenant and group. columns are [title, target, unit, value mappings].
+local table(title, columns, empty, description) =
+  local targets = [c[1] { instant: true, range: false, format: 'table' } for c in columns];
+  panel('table', title, targets, 'short', 24, 8, empty, description) {
+    transformations: [
+      { id: 'merge', options: {} },
+      { id: 'organize', options: {
+        excludeByName: { Time: true },
+        renameByName: { group: 'site' } + { ['Value #' + std.char(65 + i)]: columns[i][0] for i in std.range(0, std.length(columns) - 1) },
+      } },
+    ],
+    fieldConfig+: { overrides: [
+      {
+        matcher: { id: 'byName', options: c[0] },
+        properties: [{ id: 'unit', value: c[2] }, { id: 'mappings', value: c[3] }, { id: 'noValue', value: '-' }],
+      }
+      for c in columns
+    ] + [{ matcher: { id: 'byName', options: 'tenant' }, properties: [{ id: 'noValue', value: '-' }] }] },
+    options: { sortBy: [{ displayName: columns[0][0], desc: true }] },
+  };
+
 local row(title) = { type: 'row', title: title, collapsed: false, panels: [], gridPos: { w: 24, h: 1 } };
 
 // layout puts panels side by side as long as they fit into the 24 columns.
@@ -119,6 +140,9 @@ local orZero(expr) = '%s or 0 * max(highlander_build_info{$S})' % expr;
 
 // witnesses selects the nodes that are witnesses.
 local witnesses = 'highlander_node_witness{$S} == 1';
+
+// bySite takes one node's value of what a site has reported.
+local bySite(metric) = 'max by (tenant, group) (highlander_site_%s{$S})' % metric;
 
 // never stands for +Inf seconds, which a value mapping cannot name.
 local never = 1e9;
@@ -216,6 +240,28 @@ local never = 1e9;
                                                '{{destination}}: {{reason}}')], unit='cps', empty='none was dropped'),
         graph('Refused series', [q('max by (destination, reason) (highlander_destination_refused_series{$S})', '{{destination}}: {{reason}}')]),
         graph('Dead letters, in samples', [q('max by (destination) (highlander_destination_dead_letter_samples{$S})', '{{destination}}')]),
+
+        row('Remote sites'),
+        table('Sites',
+              [
+                ['problems', q('sum by (tenant, group) (%s) or 0 * %s' % [once('tenant, group, kind, severity', 'highlander_site_problem{$S}'), bySite('nodes')]), 'short', []],
+                ['state', q('max by (tenant, group) (highlander_group_silent{$S}) and %s' % bySite('nodes')), 'short', [
+                  { type: 'value', options: { '0': { text: 'sending' }, '1': { text: 'silent' } } },
+                ]],
+                ['last report', q('time() - ' + bySite('report_timestamp_seconds')), 's', []],
+                ['nodes', q(bySite('nodes')), 'short', []],
+                ['nodes up', q(bySite('nodes_up')), 'short', []],
+                ['backlog', q(bySite('backlog_seconds')), 's', []],
+                ['disk full in', q('%s < %d' % [bySite('time_to_full_seconds'), never]), 's', []],
+                ['outage covered', q(bySite('outage_covered_seconds')), 's', []],
+              ],
+              empty='no site reports to this cluster',
+              description='What each site last reported. "disk full in" assumes that a site without a link keeps running.'),
+        timeline('Problems of sites',
+                 [q('max by (tenant, group, kind) (highlander_site_problem{$S} > bool 0)', '{{tenant}} {{group}}: {{kind}}')],
+                 [['1', 'yes', 'orange']],
+                 height=6,
+                 empty='no site reports a problem'),
 
         row('Latency'),
         graph('Write latency, p99 and p50', [

@@ -172,7 +172,7 @@ func TestPanelsUnderAKnownLoad(t *testing.T) {
 				for i, target := range panel.Targets {
 					query := variables.Replace(target.Expr)
 					p.addQuery(query, whileRunning, "", want[i])
-					expect.Equal(t, panel.Title+" has an instant query", target.Instant, panel.Type == "stat")
+					expect.Equal(t, panel.Title+" has an instant query", target.Instant, panel.Type == "stat" || panel.Type == "table")
 					if target.Instant {
 						p.addQuery(query, whileDown, "", nil)
 					}
