@@ -54,7 +54,7 @@ func TestConfigurationFilesOnPagesAreValid(t *testing.T) {
 	write("azure-secret", "secret")
 	write("east.1.password", "secret")
 	write("lts.password", "secret")
-	write("query.yml", blockAfterMark(t, sitesPage, "direct-query"))
+	write("query.yml", blockAfterMark(t, sitesReference, "direct-query"))
 	expect.NoError(t, os.Link(filepath.Join(dir, "ca.crt"), filepath.Join(dir, "web-ca.crt")))
 	expect.NoError(t, os.Link(filepath.Join(dir, "ca.crt"), filepath.Join(dir, "clients-ca.crt")))
 	here := strings.NewReplacer("/etc/highlander/", dir+"/", "/var/lib/highlander", dir+"/data")

@@ -1,12 +1,14 @@
 package docs
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -23,7 +25,7 @@ func TestRemoteSiteRuns(t *testing.T) {
 	t.Parallel()
 	c := startCentre(t, 1)
 	node := c.newSite("east", c.Nodes[0]).node.Start().WaitReady()
-	for line := range strings.Lines(blockAfterMark(t, "docs/remote-site.md", "site-commands")) {
+	for line := range strings.Lines(blockAfterMark(t, sitesReference, "site-commands")) {
 		args := strings.Fields(comment.ReplaceAllString(line, ""))[1:]
 		if last := len(args) - 1; args[last] == "highlander.yml" {
 			args[last] = node.ConfigFile()
@@ -47,6 +49,102 @@ func TestCentralFileExtendsClusterInit(t *testing.T) {
 	commentedOrEmpty := regexp.MustCompile(`(?m)^(.*#.*)?\n`)
 	expect.Equal(t, "the lines without a mark", commentedOrEmpty.ReplaceAllString(blockAfterMark(t, sitesPage, "central"), ""),
 		commentedOrEmpty.ReplaceAllString(written, ""))
+}
+
+// The guide's commands and files give folders that pass `config check` on the workstation.
+func TestFoldersOfTheSitesGuideAreValid(t *testing.T) {
+	dir := t.TempDir()
+	expect.NoError(t, os.Symlink(harness.Binary(t), filepath.Join(dir, "highlander")))
+	run := func(in, mark string) {
+		shell := exec.CommandContext(t.Context(), "sh", "-ec", blockAfterMark(t, sitesPage, mark))
+		shell.Dir = filepath.Join(dir, in)
+		shell.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH")}
+		if out, err := shell.CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v\n%s", mark, err, out)
+		}
+	}
+	write := func(file, text string) { expect.NoError(t, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600)) }
+	// addMarked inserts the marked lines of a block after the unmarked line that precedes them.
+	addMarked := func(file, mark string) {
+		text, previous := string(expect.Value(os.ReadFile(filepath.Join(dir, file)))), ""
+		for line := range strings.Lines(blockAfterMark(t, sitesPage, mark)) {
+			if strings.Contains(line, "# added") {
+				text = replaceTexts(t, text, previous, previous+line)
+			}
+			previous = line
+		}
+		write(file, text)
+	}
+	run(".", "central-init")
+	write("centre/web.yml", blockAfterMark(t, sitesPage, "central-web"))
+	run(".", "site-init")
+	write("east/east.1.password", "secret\n")
+	for i, node := range []string{"a", "b", "witness"} {
+		addMarked(fmt.Sprintf("centre/n%d/highlander.yml", i+1), "central")
+		addMarked("east/"+node+"/highlander.yml", "site")
+	}
+	run("centre", "central-check")
+	run("east", "site-check")
+}
+
+// The centre shows what the guide says when a site loses its witness. The report survives an election and a restart.
+func TestCentreShowsASiteWithoutItsWitness(t *testing.T) {
+	t.Parallel()
+	c := startCentre(t, 3)
+	site := harness.NewCluster(t, 3)
+	witness := site.Nodes[2]
+	witness.Set("node", "witness", true)
+	for _, n := range site.Nodes {
+		configure(t, n, c.siteDestination("east", c.Followers()[0].Web))
+	}
+	site.Start().WaitReady()
+	server := harness.StartPrometheus(t, harness.PrometheusOptions{
+		Name: "a", Labels: map[string]string{"cluster": "east", "__replica__": "a"}, WriteURL: site.Nodes[0].WriteURL(),
+		Targets: []string{harness.StartExporter(t, 20).Address},
+	})
+	awaitProblems := func(want float64) {
+		c.WaitMetrics(fmt.Sprint(want, " nodes of east to be down"), func(m harness.Metrics) error {
+			down, up := m.Sum("highlander_site_problem", "group", "east", "kind", "node_down"), m.Sum("highlander_site_nodes_up")
+			return expect.ErrorUnless(down == want && up == 3-want, "%v are down, and %v up", down, up)
+		})
+	}
+	awaitProblems(0)
+	witness.Kill()
+	awaitProblems(1)
+	c.Leader().Must("status", "--check")
+	c.MakeLeader(c.Node("n1"))
+
+	s := newTranscript(t, sitesPage)
+	s.hideVersion()
+	s.means("down: witness", "down: "+witness.ID)
+	for i, n := range c.Nodes {
+		s.means(fmt.Sprintf("10.0.0.%d:6746", i+1), n.ClusterAddr)
+	}
+	s.await(func(args ...string) harness.Result {
+		result := c.Node("n1").Command(args...)
+		if !strings.Contains(result.Stdout, "covers an outage") || !strings.Contains(result.Stdout, "none     covers") {
+			result.Code = 1 // the rates are not known yet, so -update must wait too
+		}
+		return result
+	})
+
+	witness.Start()
+	awaitProblems(0)
+	witness.Kill()
+	awaitProblems(1)
+	server.Stop()
+	site.Kill()
+	c.MakeLeader(c.Followers()[0])
+	awaitProblems(1)
+	for _, n := range c.Nodes {
+		expect.Eventually(t, n.ID+" to save the report", func() error {
+			saved, err := os.ReadFile(filepath.Join(n.Dir, "sites.json"))
+			return errors.Join(err, expect.ErrorUnless(strings.Contains(string(saved), "node_down"), "%s", saved))
+		})
+	}
+	c.Kill()
+	c.Start().WaitReady()
+	awaitProblems(1)
 }
 
 // With the guide's load balancer, a site keeps delivering while any one central node is dead.
@@ -102,17 +200,17 @@ func asOnThePagesLink(run runner) runner {
 	}
 }
 
-// A site with the guide's first files loses no scrape while its link is down, and prints what the page shows.
+// A site with the reference's files for a single node loses no scrape while its link is down, and prints what the page shows.
 func TestSingleSiteGoesThroughAnOutage(t *testing.T) {
 	t.Parallel()
 	gateway, storageURL := startStorageWithPassword(t, "secret")
 	site := newRemoteSite(t, "east", 20, badlink.Start(t, gateway, badlink.Options{BytesPerSecond: 250_000}))
 	password := []string{"/etc/highlander/lts.password", writeTempFile(t, "lts.password", "secret\n")}
-	query := writeTempFile(t, "query.yml", replaceTexts(t, blockAfterMark(t, sitesPage, "direct-query"), password...))
-	configure(t, site.node, replaceTexts(t, blockAfterMark(t, sitesPage, "direct"), append(password,
+	query := writeTempFile(t, "query.yml", replaceTexts(t, blockAfterMark(t, sitesReference, "direct-query"), password...))
+	configure(t, site.node, replaceTexts(t, blockAfterMark(t, sitesReference, "direct"), append(password,
 		"/etc/highlander/query.yml", query, "https://metrics.example", "http://"+site.link.Address(),
 		"a:9090", site.a.web, "b:9090", site.b.web, "25GiB", "1GiB")...))
-	s := newTranscript(t, sitesPage)
+	s := newTranscript(t, sitesReference)
 	s.hideVersion()
 	s.means("127.0.0.1:6746", site.node.ClusterAddr)
 	s.means("https://metrics.example", "http://"+site.link.Address())

@@ -23,6 +23,7 @@ import (
 
 const (
 	sitesPage        = "docs/guide/remote-site.md"
+	sitesReference   = "docs/remote-site.md"
 	recognizesCentre = "lts is another highlander, and accepts requests"
 	scrapeSeconds    = 2
 )
@@ -41,9 +42,10 @@ func startCentre(t *testing.T, nodes int) *centre {
 	c := &centre{Cluster: harness.NewCluster(t, nodes), t: t, dir: t.TempDir()}
 	c.storage = harness.StartPrometheus(t, harness.PrometheusOptions{Name: "storage", OutOfOrderWindow: "7d"})
 	c.toStorage = badlink.Start(t, c.storage.Web, badlink.Options{BytesPerSecond: 10_000_000})
-	for line := range strings.Lines(c.block("central-certificate", "--dir web", "--dir "+c.dir,
-		"--host", "--host 127.0.0.1 --host")) {
-		harness.MustRun(t, strings.Fields(line)[1:]...)
+	for line := range strings.Lines(c.block("central-init", "--dir web", "--dir "+c.dir, "--host", "--host 127.0.0.1 --host")) {
+		if strings.HasPrefix(line, "highlander tls") {
+			harness.MustRun(t, strings.Fields(line)[1:]...)
+		}
 	}
 	ca := expect.Value(os.ReadFile(filepath.Join(c.dir, "ca.crt")))
 	c.writeFile("web-ca.crt", string(ca))
@@ -61,7 +63,7 @@ func startCentre(t *testing.T, nodes int) *centre {
 // sharedSettings returns the page's file for a central node, without the keys that differ from node to node.
 func (c *centre) sharedSettings() string {
 	var file harness.Map
-	text := c.block("central", "/etc/highlander", c.dir, "https://metrics.example", "http://"+c.toStorage.Address(),
+	text := c.block("central", "web.yml", c.dir+"/web.yml", "https://metrics.example", "http://"+c.toStorage.Address(),
 		"  listen_address: :6745\n", "")
 	expect.NoError(c.t, yaml.Unmarshal([]byte(text), &file))
 	return string(expect.Value(yaml.Marshal(harness.Map{"web": file["web"], "remote_write": file["remote_write"]})))
@@ -87,7 +89,7 @@ func (c *centre) writeFile(name, text string) (path string) {
 
 // setUsers writes web.yml, and a password file for each user.
 func (c *centre) setUsers(users ...string) {
-	web := strings.SplitAfter(c.block("central-web", "/etc/highlander", c.dir), "basic_auth_users:\n")[0]
+	web := strings.SplitAfter(c.block("central-web"), "basic_auth_users:\n")[0]
 	for _, user := range append(users, "monitor") {
 		password := "secret of " + user
 		c.writeFile(user+".password", password)
@@ -155,7 +157,7 @@ func newRemoteSite(t *testing.T, name string, series int, link *badlink.Link) *r
 		scrapeSeconds, harness.StartExporter(t, series).Address)
 	newServer := func(replica string) *guideServer {
 		return newGuideServer(t, name+"-"+replica, scrapes+replaceTexts(t, blockAfterMark(t, sitesPage, "site-prometheus"),
-			"highlander.east.example:6745", s.node.Web, "east", name, "__replica__: a", "__replica__: "+replica))
+			"127.0.0.1:6747", s.node.Web, "east", name, "__replica__: a", "__replica__: "+replica))
 	}
 	s.a = newServer("a")
 	s.b = newServer("b")
@@ -170,12 +172,17 @@ func (c *centre) newSite(name string, to *harness.Node) *remoteSite {
 func (c *centre) newSiteWith(name string, to *harness.Node, series int, o badlink.Options) *remoteSite {
 	s := newRemoteSite(c.t, name, series, badlink.Start(c.t, to.Web, o))
 	c.writeFile("lts.password", "secret") // the storage ignores it
-	c.writeFile("query.yml", c.block("direct-query", "/etc/highlander", c.dir))
-	s.config = c.block("site", "east", name, "/etc/highlander", c.dir,
-		"central.example:6745", s.link.Address(), "https://metrics.example", "http://"+c.storage.Web,
-		"a:9090", s.a.web, "b:9090", s.b.web, "deadline: 2m", "deadline: 4s", "25GiB", "1GiB")
+	c.writeFile("query.yml", replaceTexts(c.t, blockAfterMark(c.t, sitesReference, "direct-query"), "/etc/highlander", c.dir))
+	_, verify, _ := strings.Cut(blockAfterMark(c.t, sitesReference, "direct"), "\nverify:")
+	s.config = c.siteDestination(name, s.link.Address()) + replaceTexts(c.t, "verify:"+verify,
+		"/etc/highlander", c.dir, "https://metrics.example", "http://"+c.storage.Web, "a:9090", s.a.web, "b:9090", s.b.web)
 	configure(c.t, s.node, s.config)
 	return s
+}
+
+// siteDestination returns the page's remote_write for a site that reaches the centre at an address.
+func (c *centre) siteDestination(name, address string) string {
+	return c.block("site", "east", name, "_file: ", "_file: "+c.dir+"/", "central.example:6745", address, "deadline: 2m", "deadline: 4s")
 }
 
 func (s *remoteSite) start() *remoteSite {

@@ -29,6 +29,7 @@ func TestInstallCommandsNameTheNewestRelease(t *testing.T) {
 		"Dockerfile":                            `highlander[-:]`,
 		"docs/guide/getting-started.md":         `highlander[-_: ]`,
 		"docs/guide/remote-site.md":             `highlander[-_: ]`,
+		"docs/remote-site.md":                   `highlander[-_: ]`,
 		"docs/guide/upgrading.md":               `highlander[-_: ]`,
 		"scripts/helm/highlander/Chart.yaml":    `^(?:version|appVersion): `,
 		"scripts/kubernetes/kustomization.yaml": `newTag: `,
