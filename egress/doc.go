@@ -18,7 +18,7 @@
 //	probe    what the destination has shown, the six kinds of probe, and the window test that confirms a window
 //	cursor   cursor commands, dead letters, and which tenants and groups are isolated in lanes
 //	plan     turns stretches of the log into tasks, and regroups a backlog by series
-//	send     carries out verdicts; it alone calls package client, which makes single attempts
+//	send     carries out verdicts, through package client, which makes single attempts
 //
 // A batch goes from plan through send to cursor.
 //

@@ -81,7 +81,8 @@ const (
 )
 
 // Partial names a current source that delivers fewer samples than a standby. Some shards of the current source may be stuck, or it has lost
-// targets. highlander does not switch over then, because it cannot know which source is right. An operator can promote the standby.
+// targets. Down to smallRatio, highlander does not switch over, because it cannot know which source is right.
+// An operator can promote the standby.
 type Partial struct {
 	Group            fsm.GroupID
 	Current, Standby string
