@@ -147,14 +147,14 @@ func (c *converter) convert(body []byte) (blocks [][]byte, samples uint64, _ err
 		}
 		unchangedUpTo = i + 1
 		if !isConverted {
-			c.keepExcept(i, copies.ofHistogram())
+			c.keepExcept(i, copies.of(convertedForm))
 		} else if err := c.expand(i, h, true); err != nil {
 			return nil, 0, fmt.Errorf("convert the custom buckets of %q: %w", c.body.MetricName(i), err)
 		}
 		for _, s := range c.used {
 			if copies.mayExist && s != &c.native {
-				stored := copies.ofSeries(s.suffix, s.le)
-				s.samples = slices.DeleteFunc(s.samples, func(one sample) bool { return stored.has(one.time) })
+				isCopy := copies.of(classicHash(s.suffix, s.le))
+				s.samples = slices.DeleteFunc(s.samples, func(one sample) bool { return isCopy(one.time) })
 			}
 			samples += c.write(s)
 			flush(blockBytes)
@@ -201,11 +201,11 @@ func (c *converter) begin(i int) {
 	c.labels.Reset(c.labelList)
 }
 
-// keepExcept collects series i as it is, without the samples of a span.
-func (c *converter) keepExcept(i int, stored span) {
+// keepExcept collects series i as it is, without the samples that are copies.
+func (c *converter) keepExcept(i int, isCopy func(ms int64) bool) {
 	c.begin(i)
 	for l := range c.body.Layouts(i) {
-		if !stored.has(l.Time) {
+		if !isCopy(l.Time) {
 			c.keep(l)
 		}
 	}
