@@ -17,11 +17,9 @@ func TestProbesLeaveNoTrace(t *testing.T) {
 	run(t, 2, func(c *cluster) {
 		user := sentBy(ingest.Client{User: "team-a"})
 		for _, n := range c.nodes {
-			for _, body := range [][]byte{bodyV1(t), c.sample("__name__", "highlander_doctor")} {
-				n.expect(204, body, by("a-1", "site"), user, bySite)
-				n.expect(204, body, by("a-1", "site"), user, set("User-Agent", "highlander-doctor"))
-				n.expect(403, body, by("b-1", "site"), user, bySite)
-			}
+			n.expect(204, bodyV1(t), by("a-1", "site"), user, bySite)
+			n.expect(204, bodyV1(t), by("a-1", "site"), user, set("User-Agent", "highlander-doctor"))
+			n.expect(403, bodyV1(t), by("b-1", "site"), user, bySite)
 		}
 		expect.Equal(t, "sources", len(c.leading().Sources(fsm.GroupID{Name: "a-1"})), 0)
 		expect.Equal(t, "batches", len(c.batches()), 0)

@@ -11,8 +11,8 @@ import (
 	"github.com/highlander-io/highlander/internal/compact"
 )
 
-// compactPauses are the waits before the encoding is tested again, after successive rejections. In a partly upgraded
-// cluster, a 1.8.0 node reports lost samples if it rejects requests for a minute without a break of five minutes.
+// compactPauses are the waits before the encoding is tested again, after successive rejections. The last one keeps
+// the tests from costing much on a metered link, if a proxy always rejects the encoding.
 var compactPauses = [...]time.Duration{10 * time.Second, 20 * time.Second, 6 * time.Minute}
 
 const (

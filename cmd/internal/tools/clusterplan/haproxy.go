@@ -55,11 +55,9 @@ type HAProxy struct {
 	Content []byte
 	IsNew   bool // otherwise PrepareUpdates edits the existing file
 
-	existing string // the content of that file
-	listen   string // the address to which the server writes
-	// allowsDNSLines is false if the installed file may be from release 1.8.0 or earlier, which has one line per node.
-	allowsDNSLines bool
-	hasResolvers   bool // the existing file has that section
+	existing     string // the content of that file
+	listen       string // the address to which the server writes
+	hasResolvers bool   // the existing file has that section
 }
 
 // PrepareHAProxy prepares the HAProxy configuration for all nodes of the plan, without writing it. For a new
@@ -85,7 +83,6 @@ func PrepareHAProxy(plan *Plan) (HAProxy, error) {
 	existing, err := os.ReadFile(proxy.Path)
 	proxy.existing = string(existing)
 	proxy.IsNew = errors.Is(err, fs.ErrNotExist)
-	proxy.allowsDNSLines = bytes.Contains(existing, []byte("srv_name,field(1,:)"))
 	proxy.hasResolvers = bytes.Contains(existing, []byte("\nresolvers dns"))
 	switch {
 	case proxy.IsNew:
@@ -100,7 +97,7 @@ func PrepareHAProxy(plan *Plan) (HAProxy, error) {
 func serverLines(nodes []Node) string {
 	var lines strings.Builder
 	for _, n := range nodes {
-		for _, line := range n.haproxyServers(true) {
+		for _, line := range n.haproxyServers() {
 			lines.WriteString("\t" + line + "\n")
 		}
 	}
@@ -109,9 +106,9 @@ func serverLines(nodes []Node) string {
 
 // haproxyServers returns the node's lines in a backend of the HAProxy configuration. They point to the node's web port.
 // resolversComment explains why a host name needs two.
-func (n Node) haproxyServers(allowsDNSLines bool) []string {
+func (n Node) haproxyServers() []string {
 	lines := []string{"server " + n.Name + " " + n.web}
-	if allowsDNSLines && n.hasDNSName() {
+	if n.hasDNSName() {
 		lines = append(lines, "server "+n.Name+":dns "+n.web+" "+dnsOptions)
 	}
 	return lines

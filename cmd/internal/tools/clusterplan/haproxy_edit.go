@@ -51,7 +51,7 @@ func (p *Plan) editHAProxy(proxy HAProxy) (string, bool) {
 		}
 		if isOwn {
 			found++
-			if !p.editBackend(&s, proxy.allowsDNSLines, end) {
+			if !p.editBackend(&s, end) {
 				return "", false
 			}
 		}
@@ -91,7 +91,7 @@ func (p *Plan) needsOperator(line string, isOwnBackend bool) bool {
 }
 
 // editBackend changes the server lines of one backend. It reports false if a new line has no certain place or form.
-func (p *Plan) editBackend(s *section, allowsDNSLines bool, end string) bool {
+func (p *Plan) editBackend(s *section, end string) bool {
 	for _, n := range p.arrivals() {
 		if n.isWitness && s.backend != forwardingBackend {
 			s.deleteServer(n.Name, end)
@@ -101,7 +101,7 @@ func (p *Plan) editBackend(s *section, allowsDNSLines bool, end string) bool {
 			s.deleteLine(n.Name+":dns", end)
 		}
 		after := p.lastServerBefore(s, n)
-		for _, line := range n.haproxyServers(allowsDNSLines) {
+		for _, line := range n.haproxyServers() {
 			if i := s.indexOf(strings.Fields(line)[1]); i >= 0 {
 				at := serverLine.FindStringSubmatchIndex(s.lines[i])
 				s.lines[i] = s.lines[i][:at[8]] + n.web + s.lines[i][at[9]:]
@@ -171,7 +171,7 @@ func (s *section) deleteLine(server, end string) {
 }
 
 func (p *Plan) needsResolvers(proxy HAProxy) bool {
-	return proxy.allowsDNSLines && !proxy.hasResolvers && slices.ContainsFunc(p.arrivals(), Node.hasDNSName)
+	return !proxy.hasResolvers && slices.ContainsFunc(p.arrivals(), Node.hasDNSName)
 }
 
 // describeHAProxyEdits returns the instructions for a file that editHAProxy cannot change.
@@ -186,7 +186,7 @@ func (p *Plan) describeHAProxyEdits(proxy HAProxy) string {
 			where = `only the backend "nodes"`
 		}
 		fmt.Fprintf(&steps, "Put this into %s, in place of any older lines of %s:\n    %s\n",
-			where, n.Name, strings.Join(n.haproxyServers(proxy.allowsDNSLines), "\n    "))
+			where, n.Name, strings.Join(n.haproxyServers(), "\n    "))
 	}
 	if p.needsResolvers(proxy) {
 		steps.WriteString("Add this section at the end:\n")
