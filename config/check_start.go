@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	promconfig "github.com/prometheus/common/config"
 )
 
 // The checks in this file detect settings that other packages reject when a node starts, so that `config check` rejects
@@ -44,7 +46,9 @@ func checkDestinationClients(c *checker) {
 		return // the library would report a missing file again
 	}
 	for i, r := range c.RemoteWrite {
-		if err := r.Login.Check(); err != nil {
+		if _, err := promconfig.NewTLSConfig(&r.HTTP.TLSConfig); err != nil {
+			c.fail(destinationKey(i, "tls_config"), "%s", err)
+		} else if err := r.Login.Check(); err != nil {
 			c.fail(fmt.Sprintf("remote_write[%d]", i), "%s", err)
 		}
 	}
