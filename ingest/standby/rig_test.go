@@ -56,6 +56,7 @@ type node struct {
 	current string        // the source that is current here; its switchover is open
 	fatal   error         // why the node has asked to end its process
 	counts  error         // why counts cannot be committed
+	got     int64         // bytes in the requests of other nodes
 }
 
 // run calls test with a cluster of this number of nodes, in a synctest bubble. The first node leads.
@@ -144,6 +145,7 @@ func (n *node) resign() {
 func (n *node) RoundTrip(r *http.Request) (_ *http.Response, err error) {
 	n.mu.Lock()
 	down, silent, slow, buffer := n.down, n.silent, n.slow, n.Buffer
+	n.got += r.ContentLength
 	n.mu.Unlock()
 	time.Sleep(slow)
 	if silent {

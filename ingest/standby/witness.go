@@ -3,6 +3,8 @@ package standby
 import (
 	"errors"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 // refusalMemory is for how long after a refused copy a witness counts as full. Each drop command makes a little room,
@@ -10,6 +12,10 @@ import (
 const refusalMemory = 30 * time.Second
 
 var errWitnessFull = errors.New("the witness has no room")
+
+// NewWitnessBudget returns a limit on the bytes of Snappy that a leader recompresses for a witness. Its rate takes a few
+// hundredths of a core. Its burst lets a site below that rate scrape all its targets at once.
+func NewWitnessBudget() *rate.Limiter { return rate.NewLimiter(1<<20, 16<<20) }
 
 // exceedsWitnessLimit reports whether this node is a witness that need not store a copy of this size. The caller holds
 // b.mu.

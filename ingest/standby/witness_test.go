@@ -1,6 +1,8 @@
 package standby_test
 
 import (
+	"bytes"
+	"encoding/binary"
 	"errors"
 	"strconv"
 	"sync/atomic"
@@ -9,6 +11,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest/standby"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -44,4 +48,38 @@ func TestWitnessExceedsItsLimitOnlyForAMissingNode(t *testing.T) {
 		expect.Error(t, leader.add("b", "too much"), standby.ErrNoCopy, "")
 		expect.Equal(t, "a problem", witness.LacksCopyRoom(), true)
 	})
+}
+
+func TestOnlyAWitnessGetsRecompressedCopiesAndOnlyUpToALimit(t *testing.T) {
+	run(t, 3, func(c *cluster) {
+		leader, full, witness := c.nodes[0], c.nodes[1], c.nodes[2]
+		buffer := standby.New(c.bytes, standby.Deps{
+			Dir: witness.dir, Nodes: witness.voters, Logger: c.log, Registerer: prometheus.NewRegistry(), Now: time.Now,
+			StandsIn: func() bool { return false },
+		})
+		witness.set(func(n *node) { n.Buffer = buffer })
+		settle()
+		const size, requests = 128 << 10, 192 // 24 MiB in one instant
+		body, from := snappyLiteral(bytes.Repeat([]byte("a"), size)), source("b")
+		for i := range requests {
+			r := standby.Request{ID: fsm.RequestID{byte(i)}, Source: from, Protocol: wire.V2, Body: body}
+			expect.NoError(c, leader.Add(c.Context(), r, isStandby))
+		}
+		settle()
+		full.set(func(n *node) { expect.Equal(c, "MiB to a full node", n.got>>20, 24) })
+		witness.set(func(n *node) { expect.Equal(c, "MiB to the witness", n.got>>20, 8) })
+		copies := witness.List(from)
+		expect.Equal(c, "copies", len(copies), requests)
+		for _, it := range copies {
+			message := expect.Value(wire.Decompress(nil, expect.Value(witness.Read(it)), size))
+			expect.Equal(c, "bytes of the message", bytes.Count(message, []byte("a")), size)
+		}
+	})
+}
+
+// snappyLiteral returns a Snappy block that stores the message without compression.
+func snappyLiteral(message []byte) []byte {
+	const literalOf4Bytes = 63 << 2
+	block := append(binary.AppendUvarint(nil, uint64(len(message))), literalOf4Bytes)
+	return append(binary.LittleEndian.AppendUint32(block, uint32(len(message)-1)), message...)
 }
