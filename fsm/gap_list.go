@@ -159,12 +159,11 @@ func (s *state) recordLateSamples(id GroupID, source string, samples uint64, p P
 func (f *FSM) Gaps() (gaps []GapRecord, since int64) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	var provisional []GapRecord
-	for _, g := range f.state.groups.byID {
-		provisional = append(provisional, g.watch.Provisional...)
+	lists := append(make([][]GapRecord, 0, 1+len(f.state.groups.list)), f.state.gaps.list)
+	for _, g := range f.state.groups.list {
+		lists = append(lists, g.watch.Provisional)
 	}
-	slices.SortStableFunc(provisional, func(a, b GapRecord) int { return a.Group.Compare(*b.Group) })
-	return slices.Concat(f.state.gaps.list, provisional), f.state.gaps.since
+	return slices.Concat(lists...), f.state.gaps.since
 }
 
 // GapsOf returns the gaps (periods of missing samples) of a whole group, open or closed. It omits provisional gaps,

@@ -41,3 +41,39 @@ func TestFirstSourceStaysUntilItIsSilent(t *testing.T) {
 		}
 	})
 }
+
+func TestSilentGroupWithAnOpenSwitchoverIsRarelyChecked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := fixture.NewLeader(t)
+		hear(t, l, "a")
+		expect.Error(t, l.Elector.ChooseFirstSource(t.Context(), fixture.Group), commit.ErrCurrentChanged, "")
+		countChecks := func(seconds int, sources ...string) (checks int) {
+			for range 2 * seconds {
+				time.Sleep(time.Second / 2)
+				for _, source := range sources {
+					hear(t, l, source)
+				}
+				checks += len(l.Tracker.GroupsToCheck(l.UnsettledGroups()))
+				l.Elector.CheckGroups(t.Context())
+			}
+			return checks
+		}
+		current := func() string {
+			name, _, _ := l.Current(fixture.Group)
+			return name
+		}
+		countChecks(180, "a", "b")
+		countChecks(20, "b")
+		countChecks(20)
+		expect.Equal(t, "current", current(), "b")
+		expect.Equal(t, "unsettled groups", len(l.UnsettledGroups()), 1)
+		expect.Equal(t, "checks in a minute of silence", countChecks(60), 2)
+
+		l.Must(fsm.Encode(&fsm.SourceOp{Op: fsm.OpPin, Group: fixture.Group, Source: "b"}))
+		expect.Equal(t, "checks in a second after a command", countChecks(1), 2)
+		l.Must(fsm.Encode(&fsm.SourceOp{Op: fsm.OpUnpin, Group: fixture.Group}))
+		countChecks(1)
+		countChecks(1, "a")
+		expect.Equal(t, "current after a has returned", current(), "a")
+	})
+}
