@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/ingest/internal/fill"
+	"github.com/highlander-io/highlander/ingest/tracker"
 	"github.com/highlander-io/highlander/internal/beat"
 )
 
@@ -54,6 +55,9 @@ func (u *upkeep) idleTime() time.Duration {
 		return 0
 	}
 	idle := min(idleMax, fill.ExpireInterval-now.Sub(u.expiredAt))
+	if u.deps.Tracker.IsResting(g.id) {
+		idle = min(tracker.RestMax, fill.ExpireInterval-now.Sub(u.expiredAt))
+	}
 	for i := len(g.clocks) - 1; i >= 0 && now.Sub(g.clocks[i].at) < patience; i-- {
 		idle = min(idle, patience-now.Sub(g.clocks[i].at))
 	}
