@@ -16,6 +16,9 @@ import (
 
 // foldPaths merges the sources that are paths of the same server into one entry.
 func foldPaths(sources []api.SourceStatus) []api.SourceStatus {
+	if !slices.ContainsFunc(sources, func(s api.SourceStatus) bool { return fsm.PathOf(s.Name) != "" }) {
+		return sources
+	}
 	byServer := map[string][]api.SourceStatus{}
 	var order []string
 	for i := range sources {
