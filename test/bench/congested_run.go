@@ -56,10 +56,7 @@ func startCongestedRun(s *harness.Stage, sender, congestion string) *congestedRu
 	}
 	r.startProxy(target, sender == bySnappy || sender == bySnappyWindow || sender == byVMAgentSnappy)
 	if sender == byVMAgent || sender == byVMAgentSnappy {
-		command := append(site.Prefix(), harness.Debian(s, "vmagent", "victoria-metrics"),
-			"-httpListenAddr="+site.AddressOf(webPort), "-remoteWrite.url="+write,
-			"-remoteWrite.tlsInsecureSkipVerify", "-remoteWrite.tmpDataPath="+s.TempDir())
-		harness.Start(s, "vmagent", command[0], command[1:]...)
+		startVMAgentIn(s, site, write, "-remoteWrite.tlsInsecureSkipVerify")
 		return r
 	}
 	r.node = newNodeIn(s, site, destination)

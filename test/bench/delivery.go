@@ -170,6 +170,9 @@ func asV2(body []byte) []byte {
 		for _, sample := range from.Samples {
 			to.Samples = append(to.Samples, writev2.Sample{Value: sample.Value, Timestamp: sample.Timestamp})
 		}
+		for _, h := range from.Histograms {
+			to.Histograms = append(to.Histograms, writev2.FromIntHistogram(0, h.Timestamp, h.ToIntHistogram()))
+		}
 		to.Metadata.Type = writev2.Metadata_METRIC_TYPE_GAUGE
 		to.Metadata.HelpRef = symbols.Symbolize("The current value of " + from.Labels[0].Value + ".")
 	}

@@ -18,6 +18,7 @@ import (
 var (
 	failoverSeries  = flag.Int("failover-series", 0, "series in the scenarios failover and large; 0: 2000000, and in failover also 200000")
 	failoverHealthy = flag.Duration("failover-healthy", 5*time.Minute, "how long the pair of these scenarios is healthy at first")
+	failoverWitness = flag.Bool("failover-witness", false, "make the third node of these scenarios a witness")
 	failoverAlso    = flag.String("failover-storage", "", "the write URL of a real storage that gets the samples of these scenarios too")
 )
 
@@ -151,6 +152,10 @@ func startWithDefaults(s *harness.Stage, program string, sink http.Handler) *har
 	c := harness.NewCluster(s, 3, destinations...)
 	for _, n := range c.Nodes {
 		n.Program = cmp.Or(program, n.Program)
+	}
+	if *failoverWitness {
+		c.Nodes[2].Set("node", "witness", true)
+		defer c.MakeLeader(c.Nodes[0])
 	}
 	return c.Start().WaitReady()
 }

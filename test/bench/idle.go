@@ -1,8 +1,10 @@
 package main
 
 import (
+	"context"
 	"flag"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/highlander-io/highlander/test/harness"
@@ -18,5 +20,24 @@ func measureIdle(s *harness.Stage, o options) {
 		cores := measureCores(s, systems, o.rounds, *idleRound)
 		fmt.Printf("three idle nodes: %.4f cores; %s: %.4f cores\n", medianOf(cores[0]), lastRelease, medianOf(cores[1]))
 		fmt.Printf("  CPU against %s: %s, aim 0.80\n", lastRelease, describeRatios(cores[0], cores[1]))
+	})
+}
+
+// measureSilentGroups compares the CPU time of a node whose pairs have all stopped sending with the last release's.
+func measureSilentGroups(s *harness.Stage, o options) {
+	const pairs = 1000
+	onOwnStage(s, func(s *harness.Stage) {
+		systems := []system{startNodes(1)(s, newSink(s)), startNodes(1, asRelease(s, lastReleaseCommit))(s, newSink(s))}
+		sending, stop := context.WithTimeout(context.Background(), 3*groupInterval)
+		defer stop()
+		var servers sync.WaitGroup
+		for _, server := range newPairTraffic(20, groupInterval).servers(pairs, time.Now().Add(-sendDeadline)) {
+			servers.Go(func() { server.sendLive(sending, s, []string{systems[0].write, systems[1].write}) })
+		}
+		servers.Wait()
+		time.Sleep(2 * time.Minute) // until the groups count as silent
+		cores := measureCores(s, systems, o.rounds, *idleRound)
+		fmt.Printf("%d silent pairs: %.4f cores; %s: %.4f cores\n", pairs, medianOf(cores[0]), lastRelease, medianOf(cores[1]))
+		fmt.Printf("  CPU against %s: %s\n", lastRelease, describeRatios(cores[0], cores[1]))
 	})
 }

@@ -108,9 +108,7 @@ func startLossyRun(s *harness.Stage, row lossyRow, program, congestion string) *
 		r.node = newNodeIn(s, site, destination).Start().WaitReady()
 		return r
 	}
-	command := append(site.Prefix(), harness.Debian(s, "vmagent", "victoria-metrics"),
-		"-httpListenAddr="+site.AddressOf(webPort), "-remoteWrite.url="+url, "-remoteWrite.tmpDataPath="+s.TempDir())
-	harness.Start(s, "vmagent", command[0], command[1:]...)
+	startVMAgentIn(s, site, url)
 	return r
 }
 

@@ -2,7 +2,12 @@ package main
 
 import (
 	"fmt"
+	"log/slog"
 	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"strings"
 
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/faults"
@@ -53,4 +58,30 @@ func newNodeIn(s *harness.Stage, space *faults.Space, destination harness.Map) *
 	n.Set("cluster", "bind_address", n.ClusterAddr)
 	n.Set("cluster", "insecure", true)
 	return n
+}
+
+// startVMAgentIn starts vmagent in a namespace.
+func startVMAgentIn(s *harness.Stage, space *faults.Space, url string, args ...string) *harness.Process {
+	command := append(space.Prefix(), harness.Debian(s, "vmagent", "victoria-metrics"),
+		"-httpListenAddr="+space.AddressOf(webPort), "-remoteWrite.url="+url, "-remoteWrite.tmpDataPath="+s.TempDir())
+	return harness.Start(s, "vmagent", command[0], append(command[1:], args...)...)
+}
+
+// proxyInto passes requests to the web port of a namespace, without using its link.
+func proxyInto(space *faults.Space) http.Handler {
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: space.AddressOf(webPort)})
+	proxy.Transport = &http.Transport{DialContext: space.Dial}
+	proxy.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
+	return proxy
+}
+
+// wireBytes returns the size of all IP packets that the namespace of a process has sent and received over its link.
+func wireBytes(s *harness.Stage, p *harness.Process) float64 {
+	table, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/dev", p.PID()))
+	expect.NoError(s, err)
+	_, row, _ := strings.Cut(string(table), "wire0:")
+	var received, sent, other float64
+	_, err = fmt.Sscan(row, &received, &other, &other, &other, &other, &other, &other, &other, &sent)
+	expect.NoError(s, err)
+	return received + sent
 }

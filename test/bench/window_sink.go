@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/golang/snappy"
@@ -22,6 +23,8 @@ const outOfOrderWindow = 12 * time.Hour
 // counts none twice.
 type windowSink struct {
 	readsZstd, isVictoria bool
+	hasNoWindow           bool // it refuses a sample that is older than the newest of its series
+	isDown                atomic.Bool
 
 	mu       sync.Mutex
 	series   map[xxh3.Uint128][]point // by the hash of their labels, each in the order of time
@@ -59,10 +62,26 @@ func (k *windowSink) counted() sinkCounts {
 	return k.counts
 }
 
+// countBefore returns how many of the stored samples are older than t.
+func (k *windowSink) countBefore(t time.Time) (samples int) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	ms := t.UnixMilli()
+	for _, points := range k.series {
+		older, _ := slices.BinarySearchFunc(points, ms, func(p point, ms int64) int { return cmp.Compare(p.time, ms) })
+		samples += older
+	}
+	return samples
+}
+
 func (k *windowSink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		panic(http.ErrAbortHandler) // the link has cut the request
+	}
+	if k.isDown.Load() {
+		w.WriteHeader(http.StatusServiceUnavailable)
+		return
 	}
 	if k.readsZstd && r.URL.Query().Has("get_vm_proto_version") { // some versions of vmagent ask first
 		_, _ = io.WriteString(w, "1")
@@ -130,7 +149,8 @@ func (k *windowSink) insert(points []point, samples []prompb.Sample) []point {
 		p := point{s.Timestamp, math.Float64bits(s.Value)}
 		at, isKnown := slices.BinarySearchFunc(points, p, func(a, b point) int { return cmp.Compare(a.time, b.time) })
 		switch {
-		case p.time < k.newest-outOfOrderWindow.Milliseconds(), isKnown && points[at] != p:
+		case p.time < k.newest-outOfOrderWindow.Milliseconds(), isKnown && points[at] != p,
+			k.hasNoWindow && len(points) > 0 && p.time < points[len(points)-1].time:
 			k.counts.refused++
 		case !isKnown:
 			if at < len(points) {
