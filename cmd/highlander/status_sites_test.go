@@ -1,12 +1,12 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/internal/sitelink"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -16,7 +16,8 @@ func TestStatusOfAThousandSitesFitsOnAScreen(t *testing.T) {
 		report := &api.SiteReport{At: testNow}
 		report.Nodes = 3
 		if i >= 900 {
-			report.Problems = []sitelink.Problem{{Kind: "node_down", Severity: api.Warning, Subject: "n3"}}
+			const down = `[{"kind":"node_down","severity":"warning","subject":"n3"}]`
+			expect.NoError(t, json.Unmarshal([]byte(down), &report.Problems))
 		}
 		doc.Groups = append(doc.Groups, api.GroupStatus{
 			Name: fmt.Sprintf("shop%03d", i), Site: true, Sources: []api.SourceStatus{{Name: "site"}}, Report: report,

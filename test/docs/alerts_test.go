@@ -14,7 +14,6 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/highlander-io/highlander/internal/sitelink"
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
@@ -187,12 +186,12 @@ func causeUnexaminedSample(t *testing.T, r *harness.Rig) {
 
 // reportAsSite sends a sample and then a report with every field, as another highlander does.
 func reportAsSite(t *testing.T, centre *harness.Node) {
-	report := sitelink.Report{Nodes: 3, Problems: []sitelink.Problem{{Kind: "node_down"}}, OutageCoveredSeconds: new(uint64(9))}
+	const report = `{"nodes":3,"problems":[{"kind":"node_down"}],"outage_covered_seconds":9}`
 	for _, points := range [][]harness.Point{{harness.NewPoint("__name__", "at_the_site")}, nil} {
 		url := centre.WriteURL() + "?highlander_group=east&highlander_source=site"
 		request := expect.Value(http.NewRequestWithContext(t.Context(), http.MethodPost, url, bytes.NewReader(harness.EncodeV1(points))))
 		request.Header.Set("User-Agent", "highlander/1.13.0")
-		request.Header.Set(sitelink.HeaderReport, report.Encode())
+		request.Header.Set("Highlander-Site", report)
 		response := expect.Value(http.DefaultClient.Do(request))
 		expect.NoError(t, response.Body.Close())
 		expect.Equal(t, "status", response.StatusCode, http.StatusNoContent)

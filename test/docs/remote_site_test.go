@@ -63,7 +63,9 @@ func TestFoldersOfTheSitesGuideAreValid(t *testing.T) {
 			t.Fatalf("%s: %v\n%s", mark, err, out)
 		}
 	}
-	write := func(file, text string) { expect.NoError(t, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600)) }
+	write := func(file, text string) {
+		expect.NoError(t, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600))
+	}
 	// addMarked inserts the marked lines of a block after the unmarked line that precedes them.
 	addMarked := func(file, mark string) {
 		text, previous := string(expect.Value(os.ReadFile(filepath.Join(dir, file)))), ""
