@@ -22,7 +22,7 @@ groups:
           summary: >-
             highlander has a problem: {{ $labels.kind }}
             {{- range $i, $s := printf "max by (subject) (highlander_problem_info{cluster=%q,namespace=%q,job=%q,kind=%q,severity=%q})"
-            $labels.cluster $labels.namespace $labels.job $labels.kind $labels.severity | query | sortByLabel "subject" }}
+            (or $labels.cluster "") (or $labels.namespace "") $labels.job $labels.kind $labels.severity | query | sortByLabel "subject" }}
             {{- if $i }},{{ else }} at{{ end }} {{ label "subject" $s }}{{ end }}
           description: "`highlander status` or any node's status page shows what is wrong, when it began, and what to do."
           runbook_url: 'https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#{{ reReplaceAll "_" "-" $labels.kind }}'
