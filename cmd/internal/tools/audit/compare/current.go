@@ -60,7 +60,9 @@ func (s *Site) newTimeline(p Period, earlier *Timeline) *Timeline {
 	}
 	for i := range steps {
 		if next := winner(votes[i], current); next != current {
-			l.switchAtRestart(i, current, next, s.interval)
+			if !s.isPartlyRead || current != s.unread { // otherwise a gap looks like its restart
+				l.switchAtRestart(i, current, next, s.interval)
+			}
 			current = next
 		}
 		l.current[i] = s.serverInCharge(l, i, current)
@@ -176,14 +178,14 @@ func sumNearby(votes [][]int, reach int) [][]int {
 // step lies in a gap. In a partly read group, the unread server stays in charge of a gap, because it may return.
 func (s *Site) serverInCharge(l *Timeline, i, current int) int {
 	if t := l.timeOf(i); s.isPartlyRead && current == s.unread {
-		if l.isInGap(t, s.interval) || slices.ContainsFunc(s.refilled, func(p Period) bool { return p.Has(t) }) {
+		if l.isInGap(t, s.interval) || s.isRefilled(t) {
 			return current
 		}
 	}
 	silence := int(max(silenceMax, 2*s.interval) / step)
 	isRunning := func(at []bool) bool { return slices.Contains(at[max(i-silence, 0):min(i+2, len(at))], true) }
 	// Only the stored scrapes of the unread server are known, so it has no samples for a gap.
-	hasNothing := current == s.unread && l.isInGap(l.timeOf(i), s.interval)
+	hasNothing := current == s.unread && s.isGapOfUnread(l, l.timeOf(i))
 	if isRunning(l.scraping[current]) && !hasNothing {
 		return current
 	}
@@ -191,6 +193,17 @@ func (s *Site) serverInCharge(l *Timeline, i, current int) int {
 		return other
 	}
 	return current
+}
+
+func (s *Site) isRefilled(t int64) bool {
+	return slices.ContainsFunc(s.refilled, func(p Period) bool { return p.Has(t) })
+}
+
+// isGapOfUnread reports whether t is in a gap, or in one that was refilled without the unread server. Once that server
+// is permanently gone, the alerts and rule results of such a gap must come from the survivor too.
+func (s *Site) isGapOfUnread(l *Timeline, t int64) bool {
+	near := l.scraping[s.unread][l.stepOf(t-s.interval) : l.stepOf(t+s.interval)+1]
+	return l.isInGap(t, s.interval) || s.isRefilled(t) && !slices.Contains(near, true)
 }
 
 // wasScrapedByOther reports whether a server other than server has scraped the instance of target g successfully, just
@@ -279,10 +292,14 @@ func (s *Site) isAuthoritative(server int, t int64) bool {
 	}
 	isReplica := s.areReplica[server]
 	if current := s.CurrentAt(t); isReplica[current] {
-		return current == s.unread && s.timeline.isInGap(t, s.interval) // that server has nothing for a gap
+		return current == s.unread && s.isGapOfUnread(s.timeline, t) // that server has nothing for a gap
 	}
 	blur := switchoverBlur + s.interval
-	isNearSwitchover := isReplica[s.CurrentAt(t-blur)] || isReplica[s.CurrentAt(t+blur)]
+	before, after := s.CurrentAt(t-blur), s.CurrentAt(t+blur)
+	if !s.isPartlyRead && (before == s.unread || after == s.unread) && s.isGapOfUnread(s.timeline, t) {
+		return true
+	}
+	isNearSwitchover := isReplica[before] || isReplica[after]
 	// In a gap, any single server can be used, because no other server's scrapes are stored next to its alerts.
 	return !isNearSwitchover || s.timeline.isInGap(t, s.interval)
 }

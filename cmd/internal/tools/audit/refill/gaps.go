@@ -74,7 +74,7 @@ func (r *Run) closeGaps(ctx context.Context, plans []*verify.Plan) error {
 		if plan.IsPartlyRead {
 			if len(missingIn(own, r.Gap)) > 0 {
 				r.Outcome.PartlyRead = append(r.Outcome.PartlyRead, fmt.Sprintf("The gaps of group %s stay open. If a server "+
-					"is permanently gone, run `highlander gap acknowledge ID`.", text.Name(plan.Group)))
+					"is permanently gone, remove it from verify.prometheus, reload, and run this command again.", text.Name(plan.Group)))
 			}
 			continue
 		}

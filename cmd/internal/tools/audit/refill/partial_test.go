@@ -89,6 +89,39 @@ func TestGapIsCompletedWhenTheCurrentServerReturns(t *testing.T) {
 	}
 }
 
+// An earlier partial run must not change what the survivor supplies in the end. Its own alert is not stored on either
+// side of the gap, and one rule result is too close to the gap's edge.
+func TestGapGetsTheSurvivorsRulesOnceTheCurrentServerIsRemoved(t *testing.T) {
+	for _, switchover := range []int64{0, 3 * minute} {
+		for _, hasPartialRun := range []bool{false, true} {
+			t.Run(fmt.Sprint(switchover/minute, "/partial=", hasPartialRun), func(t *testing.T) {
+				w := newPairWorld(t, 7*minute)
+				w.switches = []int64{w.lossIn.To + switchover}
+				survivor := w.startWithGap(false).options.Servers[1]
+				if hasPartialRun {
+					w.options.Servers[0] = w.deadServer()
+					w.refill()
+					expect.Equal(t, "the samples while it may return", w.sentByJob(), "map[app:80]")
+				}
+				w.options.Servers = []fetch.Endpoint{survivor}
+				for range 2 {
+					w.refill()
+					expect.Equal(t, "the samples without it", w.sentByJob(), "map[:39 app:80]")
+				}
+			})
+		}
+	}
+}
+
+// Its own scrapes show that the gap already has the alerts of the server that was current.
+func TestCompleteGapGetsNoAlertsOfTheSurvivor(t *testing.T) {
+	w := newPairWorld(t, 7*minute).startWithGap(false)
+	w.refill()
+	w.options.Servers = w.options.Servers[1:]
+	w.refill()
+	expect.Equal(t, "the samples", w.sentByJob(), "map[:40 alert0:40 app:80 own0:40]")
+}
+
 func TestSurvivorThatWasCurrentSuppliesItsAlerts(t *testing.T) {
 	w := newPairWorld(t, 2*minute).startWithGap(false)
 	w.options.Servers[1] = w.deadServer()
