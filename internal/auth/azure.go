@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"regexp"
 	"strings"
 
@@ -41,7 +42,8 @@ func (a *azure) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	text := err.Error()
 	if app := a.config.OAuth; app != nil { // the text quotes the response, which may quote the request
-		text = strings.ReplaceAll(text, string(app.ClientSecret), "<secret>")
+		secret := string(app.ClientSecret)
+		text = strings.NewReplacer(url.QueryEscape(secret), "<secret>", secret, "<secret>").Replace(text)
 	}
 	return nil, errors.New("azuread: " + azureLayout.ReplaceAllString(text, " "))
 }

@@ -19,11 +19,11 @@ func (f *failing) RoundTrip(*http.Request) (*http.Response, error) { return nil,
 
 func TestAzureErrorIsOneLineWithoutTheSecret(t *testing.T) {
 	a := azure{
-		library: &failing{"RESPONSE 401\n----------------------\nTo troubleshoot, visit https://x\n{\n  hidden is wrong\n}"},
-		config:  &azuread.AzureADConfig{OAuth: &azuread.OAuthConfig{ClientSecret: "hidden"}},
+		library: &failing{"RESPONSE 401\n----------------------\nTo troubleshoot, visit https://x\n{\n  hid+den is wrong in hid%2Bden\n}"},
+		config:  &azuread.AzureADConfig{OAuth: &azuread.OAuthConfig{ClientSecret: "hid+den"}},
 	}
 	_, err := a.RoundTrip(httptest.NewRequest(http.MethodGet, "/", nil))
-	expect.Equal(t, "error", fmt.Sprint(err), "azuread: RESPONSE 401 { <secret> is wrong }")
+	expect.Equal(t, "error", fmt.Sprint(err), "azuread: RESPONSE 401 { <secret> is wrong in <secret> }")
 }
 
 // Prometheus' library reads a certificate only when it is opened.

@@ -8,6 +8,8 @@ package auth
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/prometheus/common/config"
@@ -97,16 +99,15 @@ func (l *Login) Connection() config.HTTPClientConfig {
 }
 
 // ForOtherHost returns the login for a host that a redirect names. It has no authentication method, and no header but
-// tenantHeader, because any other may contain a secret.
-func (l *Login) ForOtherHost(tenantHeader string) Login {
+// the tenantHeaders, because any other may contain a secret.
+func (l *Login) ForOtherHost(tenantHeaders ...string) Login {
 	other := Login{HTTP: l.Connection()}
 	other.HTTP.TLSConfig.ServerName = ""
-	if l.HTTP.HTTPHeaders != nil {
-		for name, header := range l.HTTP.HTTPHeaders.Headers {
-			if strings.EqualFold(name, tenantHeader) {
-				other.HTTP.HTTPHeaders = &config.Headers{Headers: map[string]config.Header{name: header}}
-			}
-		}
+	if all := l.HTTP.HTTPHeaders; all != nil {
+		other.HTTP.HTTPHeaders = &config.Headers{Headers: maps.Clone(all.Headers)}
+		maps.DeleteFunc(other.HTTP.HTTPHeaders.Headers, func(name string, _ config.Header) bool {
+			return !slices.ContainsFunc(tenantHeaders, func(kept string) bool { return strings.EqualFold(name, kept) })
+		})
 	}
 	return other
 }

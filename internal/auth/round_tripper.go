@@ -22,7 +22,7 @@ type RoundTripper struct {
 func NewRoundTripper(l Login, next http.RoundTripper, dial config.DialContextFunc) *RoundTripper {
 	t := &RoundTripper{
 		own:     withFixedCredentials(l.HTTP, next),
-		foreign: withFixedCredentials(l.ForOtherHost("X-Scope-OrgID").HTTP, next),
+		foreign: withFixedCredentials(l.ForOtherHost("X-Scope-OrgID", "THANOS-TENANT", "AccountID", "ProjectID").HTTP, next),
 	}
 	switch {
 	case l.HTTP.OAuth2 != nil:

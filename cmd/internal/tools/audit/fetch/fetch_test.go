@@ -201,14 +201,14 @@ func TestRedirectToAnotherHostGetsOnlyTheTenant(t *testing.T) {
 	}).URL)
 	t.Setenv("IDENTITY_HEADER", "mock")
 	t.Setenv("IDENTITY_SERVER_THUMBPRINT", "")
-	const headers = "\nhttp_headers: {X-Scope-OrgID: {values: [team]}, X-Key: {secrets: [hidden]}}"
+	const headers = "\nhttp_headers: {X-Scope-OrgID: {values: [team]}, THANOS-TENANT: {values: [team]}, X-Key: {secrets: [hidden]}}"
 	for _, login := range []string{
 		"sigv4: {region: north, access_key: ID, secret_key: KEY}", "basic_auth: {username: u, password: p}",
 		"bearer_token: t", "azuread: {managed_identity: {}}",
 	} {
 		seen := make(chan string, 3)
 		e := serve(t, func(w http.ResponseWriter, r *http.Request) {
-			seen <- fmt.Sprint(r.Header.Get("Authorization") != "", r.Header["X-Key"], r.Header["X-Scope-Orgid"])
+			seen <- fmt.Sprint(r.Header.Get("Authorization") != "", r.Header["X-Key"], r.Header["X-Scope-Orgid"], r.Header["Thanos-Tenant"])
 			switch r.URL.Path {
 			case "/same":
 				http.Redirect(w, r, "http://"+strings.Replace(r.Host, "127.0.0.1", "localhost", 1)+"/other", http.StatusFound)
@@ -222,7 +222,7 @@ func TestRedirectToAnotherHostGetsOnlyTheTenant(t *testing.T) {
 		expect.NoError(t, os.WriteFile(e.ConfigFile, []byte(login+headers), 0o600))
 		storage := expect.Value(fetch.NewStorage(t.Context(), e, fetch.Tenant{}))
 		expect.Value(storage.Query(t.Context(), fetch.Query{Period: period, Series: []labels.Labels{up}}))
-		for _, want := range []string{"true [hidden] [team]", "true [hidden] [team]", "false [] [team]"} {
+		for _, want := range []string{"true [hidden] [team] [team]", "true [hidden] [team] [team]", "false [] [team] [team]"} {
 			expect.Equal(t, "credentials, key and tenant with "+login, <-seen, want)
 		}
 	}
