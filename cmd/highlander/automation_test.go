@@ -86,7 +86,7 @@ func TestReloadSaysWhetherAnythingChanged(t *testing.T) {
 	a := newFakeAdmin(t)
 	for answer, want := range map[string]string{
 		`{"file": "h.yml", "changed": true}`:  "Reloaded h.yml. The changes are in effect.\n",
-		`{"file": "h.yml", "changed": false}`: "Reloaded h.yml. No setting has changed.\n",
+		`{"file": "h.yml", "changed": false}`: "Reloaded h.yml. No setting in this file has changed.\n",
 		`{"file": "h.yml"}`:                   "Reloaded h.yml.\n", // a node of 1.12.0
 		`{"file": "h.yml", "changed": false, "needs_restart": ["node.id"]}`: "Reloaded h.yml.\n" +
 			"Restart the node to apply node.id. All other changes are in effect.\n",
