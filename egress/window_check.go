@@ -36,7 +36,7 @@ func (e *Egress) CheckLate(ctx context.Context, name, tenant string, at time.Tim
 		return LateCheck{}, err
 	}
 	// A highlander accepts a sample of any age, and would report data at risk once its own storage refuses the sample.
-	if highlander, err := askBuffer(ctx, d.target.client, tenant); highlander != "" {
+	if buffer, err := askBuffer(ctx, d.target.client, tenant); buffer.IsHighlander {
 		return LateCheck{ConfirmsAnyAge: true}, err
 	}
 	check := ageCheck{d.target.client, d.target.Protocol, tenant}

@@ -40,7 +40,7 @@ func (d *doctor) checkDestinations(tenant string) {
 		case slices.Contains(d.byFlags, r.Name) && strings.Contains(r.URL, config.URLMask):
 			d.addFinding(api.Warning, r.Name+" is not tested: the node does not show the secret in its URL", "Put the destination into a file.")
 			continue
-		case isHighlander || d.askBuffer(r, tenant) != "": // a sample would make the doctor one of its sources
+		case isHighlander || d.askBuffer(r, tenant).IsHighlander: // a sample would make the doctor one of its sources
 			d.probeWithoutSamples(r, tenant, Finding{Fine, " is another highlander, and accepts requests; run doctor there too", ""})
 			d.suggestCompact(r, tenant)
 			continue
@@ -67,7 +67,7 @@ func (d *doctor) checkStreamDedup(r *config.RemoteWrite, tenant string) {
 
 // askBuffer recognizes a highlander with the destination's own credentials and CA, and behind a proxy that passes on
 // only writes.
-func (d *doctor) askBuffer(r *config.RemoteWrite, tenant string) egress.Capabilities {
+func (d *doctor) askBuffer(r *config.RemoteWrite, tenant string) egress.Buffer {
 	ctx, cancel := context.WithTimeout(d.ctx, doctorTimeout)
 	defer cancel()
 	buffer, _ := d.in.AskBuffer(ctx, r, tenant) // the next probe reports any error
@@ -76,7 +76,7 @@ func (d *doctor) askBuffer(r *config.RemoteWrite, tenant string) egress.Capabili
 
 // suggestCompact is no warning, because on a fast link the saving may not be worth its CPU time.
 func (d *doctor) suggestCompact(r *config.RemoteWrite, tenant string) {
-	if r.Compression != config.CompressionCompact && d.askBuffer(r, tenant).Has(compact.Capability) {
+	if r.Compression != config.CompressionCompact && d.askBuffer(r, tenant).Capabilities.Has(compact.Capability) {
 		d.addFinding(Fine, r.Name+" supports `compression: compact`; add that to its remote_write entry to save bandwidth", "")
 	}
 }
