@@ -154,7 +154,7 @@ func (c *converter) convert(body []byte) (blocks [][]byte, samples uint64, _ err
 		for _, s := range c.used {
 			if copies.mayExist && s != &c.native {
 				isCopy := copies.of(classicHash(s.suffix, s.le))
-				s.samples = slices.DeleteFunc(s.samples, func(one sample) bool { return isCopy(one.time) })
+				s.samples = slices.DeleteFunc(s.samples, func(one sample) bool { return isCopy(one.time, value.IsStaleNaN(one.value)) })
 			}
 			samples += c.write(s)
 			flush(blockBytes)
@@ -202,10 +202,10 @@ func (c *converter) begin(i int) {
 }
 
 // keepExcept collects series i as it is, without the samples that are copies.
-func (c *converter) keepExcept(i int, isCopy func(ms int64) bool) {
+func (c *converter) keepExcept(i int, isCopy func(ms int64, isStale bool) bool) {
 	c.begin(i)
 	for l := range c.body.Layouts(i) {
-		if !isCopy(l.Time) {
+		if !isCopy(l.Time, l.IsStale) {
 			c.keep(l)
 		}
 	}
