@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/egress/internal/payload"
+	"github.com/highlander-io/highlander/fsm"
 )
 
 // The states of a lane.
@@ -53,6 +54,9 @@ func (h *Health) Report() Report {
 
 // IsFailing reports whether nothing was accepted since the last failure.
 func (h *Health) IsFailing() bool { return h.Report().State != Up }
+
+// HasFailed is Evidence.HasFailed.
+func (h *Health) HasFailed(id fsm.GroupID) bool { return h.evidence.HasFailed(id) }
 
 // IsAccepting reports whether the destination has accepted samples of the lane, and has not failed since.
 func (h *Health) IsAccepting() bool {
