@@ -12,7 +12,7 @@ import (
 
 const (
 	witnessLimit = 16 << 20
-	bulkBytes    = 200_000 // about the size of a request of witnessRig.bulk in the log
+	bulkBytes    = 148_000 // about the size of a request of witnessRig.bulk in the log, after zstd
 	// bulkPause keeps the writes below 4 MB/s. A witness must have room for the few seconds between its polls.
 	bulkPause = 50 * time.Millisecond
 )
@@ -36,7 +36,7 @@ func newWitnessRig(t *testing.T, ids ...string) *witnessRig {
 	r.CountedMayMiss = false
 	makeWitness(r.n3)
 	r.bulk = r.Source("bulk")
-	r.bulk.Series, r.bulk.Padding, r.bulk.Shards = 200, 1330, 1 // zstd saves a quarter of the padding
+	r.bulk.Series, r.bulk.Padding, r.bulk.Shards = 200, 1000, 1
 	return r
 }
 
