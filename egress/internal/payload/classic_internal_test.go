@@ -132,6 +132,7 @@ func TestPlannedHashesAreThoseOfTheSentSeries(t *testing.T) {
 }
 
 func TestClassicSeriesAreNeverInMemoryUncompressed(t *testing.T) {
+	expect.Slow(t) // `make race` omits it: the race detector adds allocations
 	var list []prompb.TimeSeries
 	for i := range 8 {
 		name := labels.FromStrings("__name__", fmt.Sprint("h", i), "long", strings.Repeat("x", 7000))
