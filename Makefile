@@ -116,7 +116,7 @@ test-integration: build
 	@scripts/skips
 
 integration-root:
-	go test -count=1 -run '$(NEED_ROOT)' ./cluster/transport ./cmd/server
+	go test -count=1 -run '$(NEED_ROOT)' ./cluster/transport ./server
 
 integration-tools:
 	go test -p 4 -timeout 45m $$(go list ./test/... | grep -Ev '$(ON_BINARY)|/test/(arch|smoke)$$')

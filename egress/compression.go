@@ -1,6 +1,6 @@
 package egress
 
-import "github.com/highlander-io/highlander/fsm/wire"
+import "github.com/highlander-io/highlander/internal/wire"
 
 // Compression describes the requests to a destination with Destination.Compact. It is zero for other destinations, and
 // until the destination has responded.

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/highlander-io/highlander/egress/internal/backlog"
-	"github.com/highlander-io/highlander/egress/internal/cursor"
+	"github.com/highlander-io/highlander/egress/backlog"
+	"github.com/highlander-io/highlander/egress/cursor"
 	"github.com/highlander-io/highlander/fsm"
 )
 

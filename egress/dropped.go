@@ -2,7 +2,7 @@ package egress
 
 import (
 	"github.com/highlander-io/highlander/egress/client"
-	"github.com/highlander-io/highlander/egress/internal/payload"
+	"github.com/highlander-io/highlander/egress/payload"
 )
 
 // Reasons for which samples are dropped: keys of fsm.CursorMove.Dropped and values of the label `reason`.

@@ -1,9 +1,9 @@
 package egress
 
 import (
-	"github.com/highlander-io/highlander/egress/internal/cursor"
-	"github.com/highlander-io/highlander/egress/internal/plan"
-	"github.com/highlander-io/highlander/egress/internal/probe"
+	"github.com/highlander-io/highlander/egress/cursor"
+	"github.com/highlander-io/highlander/egress/plan"
+	"github.com/highlander-io/highlander/egress/probe"
 )
 
 const (

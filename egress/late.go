@@ -3,8 +3,8 @@ package egress
 import (
 	"context"
 
-	"github.com/highlander-io/highlander/egress/internal/flow"
-	"github.com/highlander-io/highlander/egress/internal/payload"
+	"github.com/highlander-io/highlander/egress/flow"
+	"github.com/highlander-io/highlander/egress/payload"
 	"github.com/highlander-io/highlander/fsm"
 )
 

@@ -1,10 +1,10 @@
 package egress
 
 import (
-	"github.com/highlander-io/highlander/egress/internal/flow"
-	"github.com/highlander-io/highlander/egress/internal/plan"
-	"github.com/highlander-io/highlander/egress/internal/probe"
-	"github.com/highlander-io/highlander/egress/internal/send"
+	"github.com/highlander-io/highlander/egress/flow"
+	"github.com/highlander-io/highlander/egress/plan"
+	"github.com/highlander-io/highlander/egress/probe"
+	"github.com/highlander-io/highlander/egress/send"
 )
 
 // memory holds what this leader has learned about a destination. All of the destination's lanes share it.

@@ -11,8 +11,8 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
 	"github.com/highlander-io/highlander/egress/client"
-	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/internal/sitelink"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // ErrUnsupportedProtocol is wrapped by the error of a Probe whose protocol the destination refuses.

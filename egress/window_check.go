@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/highlander-io/highlander/egress/backlog"
 	"github.com/highlander-io/highlander/egress/client"
-	"github.com/highlander-io/highlander/egress/internal/backlog"
-	"github.com/highlander-io/highlander/egress/internal/probe"
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/egress/probe"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // controlAge is how much older the control sample is than the tested time. Any storage that validates timestamps

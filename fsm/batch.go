@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // Limits of batches.

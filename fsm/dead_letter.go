@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // Operations of DeadLetterOp.

@@ -4,9 +4,9 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/highlander-io/highlander/fsm/wire"
-	"github.com/highlander-io/highlander/ingest/internal/route"
+	"github.com/highlander-io/highlander/ingest/route"
 	"github.com/highlander-io/highlander/internal/sitelink"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 type tableRow struct {

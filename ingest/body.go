@@ -8,8 +8,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/highlander-io/highlander/ingest/internal/decode"
-	"github.com/highlander-io/highlander/ingest/internal/route"
+	"github.com/highlander-io/highlander/ingest/decode"
+	"github.com/highlander-io/highlander/ingest/route"
 )
 
 // readBody reads the body of a request, within limits of size, memory and time.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/klauspost/compress/s2"
 
-	"github.com/highlander-io/highlander/fsm/wire"
-	"github.com/highlander-io/highlander/ingest/internal/decode"
-	"github.com/highlander-io/highlander/ingest/internal/route"
+	"github.com/highlander-io/highlander/ingest/decode"
+	"github.com/highlander-io/highlander/ingest/route"
 	"github.com/highlander-io/highlander/internal/compact"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // isCompact reports whether a request's body is in the compact encoding, which other highlanders send.

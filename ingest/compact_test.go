@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest"
 	"github.com/highlander-io/highlander/internal/compact"
+	"github.com/highlander-io/highlander/internal/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
 

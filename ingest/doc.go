@@ -34,7 +34,7 @@
 // lead.go connects the parts when a node is elected, and has the leader's ticks. operator.go serves an operator's commands,
 // and observations.go the status. On a follower, follow.go lets package warm prepare the tables of large pairs.
 // Package egress reads the batches from the log and sends them to the destinations.
-// cmd/server/adapters.go connects both packages with the log.
+// server/adapters.go connects both packages with the log.
 //
 // # The way of a switchover
 //

@@ -17,8 +17,8 @@ import (
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
 	"github.com/highlander-io/highlander/fsm"
-	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/ingest"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // runFills is run for a cluster with fills.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highlander-io/highlander/internal/beat"
+	"github.com/highlander-io/highlander/internal/periodic"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -34,7 +34,7 @@ func TestOnlySmallServersAmongManyWaitForEachOther(t *testing.T) {
 				send(group)
 			}
 			send(0)
-			pass(test.pause + beat.Until(interval) + time.Millisecond)
+			pass(test.pause + periodic.Until(interval) + time.Millisecond)
 			expect.Equal(s, "whether the request waits", send(0) >= interval/2, test.waits)
 		})
 	}

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/highlander-io/highlander/ingest/internal/commit"
-	"github.com/highlander-io/highlander/ingest/internal/route"
+	"github.com/highlander-io/highlander/ingest/commit"
+	"github.com/highlander-io/highlander/ingest/route"
 )
 
 const (

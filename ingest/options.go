@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
-	"github.com/highlander-io/highlander/fsm/wire"
-	"github.com/highlander-io/highlander/ingest/internal/decode"
-	"github.com/highlander-io/highlander/ingest/internal/merge"
-	"github.com/highlander-io/highlander/ingest/internal/route"
-	"github.com/highlander-io/highlander/ingest/internal/warm"
+	"github.com/highlander-io/highlander/ingest/decode"
+	"github.com/highlander-io/highlander/ingest/merge"
+	"github.com/highlander-io/highlander/ingest/rebuild"
+	"github.com/highlander-io/highlander/ingest/route"
 	"github.com/highlander-io/highlander/ingest/tracker"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // Values of Options.Unidentified. They say what happens to series that name no source.
@@ -50,7 +50,7 @@ type Options struct {
 	tracked tracker.Options
 	routing route.Options
 	merging merge.Options
-	warming warm.Options
+	warming rebuild.Options
 }
 
 // tenantSourcesMax is the largest number of sources of one tenant. All tenants together may have twice as many.
@@ -94,7 +94,7 @@ func (o *Options) derive(budget *decode.Budget) {
 		// is stored twice. The search for name conflicts finds this mistake, because it ignores the label.
 		SameTarget: append(slices.Clone(o.Pairs), wire.Pair{Replica: "replica"}),
 	}
-	o.warming = warm.Options{
+	o.warming = rebuild.Options{
 		Decode: o.merging.Decode, Policy: o.tracked.PolicyOf, ClockSkewGuard: o.ClockSkewGuard, FillBytes: o.FillBytes, SeriesMin: o.WarmSeries,
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"net/url"
 
-	"github.com/highlander-io/highlander/ingest/internal/route"
+	"github.com/highlander-io/highlander/ingest/route"
 )
 
 // Client is the sender of a request, as the web port has authenticated it.

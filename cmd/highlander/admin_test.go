@@ -16,7 +16,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/test/expect"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/api"
 )
 
 func clusterCommand(p *program) *cli.Command {

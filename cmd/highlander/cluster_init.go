@@ -14,7 +14,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/internal/tools/clusterplan"
+	"github.com/highlander-io/highlander/cmd/internal/clusterinit"
 	"github.com/highlander-io/highlander/config"
 )
 
@@ -55,7 +55,7 @@ func initCluster(c *invocation) error {
 	if !c.Args().Present() && !c.IsSet(moveFlag) && !c.IsSet(removeFlag) {
 		return usageErrorf(c.Context, "argument NAME=HOST... is missing")
 	}
-	plan, err := clusterplan.Read(c.String("dir"))
+	plan, err := clusterinit.Read(c.String("dir"))
 	if err != nil {
 		return err
 	}
@@ -77,14 +77,14 @@ func initCluster(c *invocation) error {
 	if err != nil {
 		return err
 	}
-	proxy, err := clusterplan.PrepareHAProxy(plan)
+	proxy, err := clusterinit.PrepareHAProxy(plan)
 	if err != nil {
 		return err
 	}
 	if proxy.IsNew {
 		files = append(files, newFile{proxy.Path, proxy.Content})
 	}
-	updates, err := clusterplan.PrepareUpdates(plan, proxy)
+	updates, err := clusterinit.PrepareUpdates(plan, proxy)
 	if err != nil {
 		return err
 	}
@@ -105,12 +105,12 @@ func initCluster(c *invocation) error {
 	if len(plan.Added) > 0 {
 		c.warnOfPlan(plan)
 	}
-	clusterplan.PrintNextSteps(c.out, plan, proxy, updates)
+	clusterinit.PrintNextSteps(c.out, plan, proxy, updates)
 	return nil
 }
 
 // applyUpdate replaces a file atomically, unless the operator must edit it. It keeps mode and owner, and follows a link.
-func applyUpdate(u clusterplan.Update) error {
+func applyUpdate(u clusterinit.Update) error {
 	if u.Content == nil {
 		return nil
 	}
@@ -137,7 +137,7 @@ func applyUpdate(u clusterplan.Update) error {
 }
 
 // repeatInit handles a `cluster init` whose nodes all have their folders. It writes only a missing HAProxy file.
-func (c *invocation) repeatInit(plan *clusterplan.Plan) error {
+func (c *invocation) repeatInit(plan *clusterinit.Plan) error {
 	for _, n := range plan.Existing {
 		for _, name := range []string{"ca.crt", n.Name + ".key"} {
 			if _, err := os.Stat(filepath.Join(plan.Dir, n.Name, name)); err != nil {
@@ -145,7 +145,7 @@ func (c *invocation) repeatInit(plan *clusterplan.Plan) error {
 			}
 		}
 	}
-	proxy, err := clusterplan.PrepareHAProxy(plan)
+	proxy, err := clusterinit.PrepareHAProxy(plan)
 	if err != nil {
 		return err
 	}
@@ -158,7 +158,7 @@ func (c *invocation) repeatInit(plan *clusterplan.Plan) error {
 		if err := createFile(newFile{proxy.Path, proxy.Content}); err != nil {
 			return err
 		}
-		outcome = "wrote only " + clusterplan.HAProxyFile
+		outcome = "wrote only " + clusterinit.HAProxyFile
 	}
 	_, err = fmt.Fprintf(c.out, "%s; %s.\n", state, outcome)
 	return err
@@ -166,7 +166,7 @@ func (c *invocation) repeatInit(plan *clusterplan.Plan) error {
 
 // makeNodeFiles returns the files to write for each node that `cluster init` adds: its configuration, its certificate
 // and key, and the CA's certificate. If there is no CA yet, it includes the files of a new one.
-func (c *invocation) makeNodeFiles(plan *clusterplan.Plan) ([]newFile, error) {
+func (c *invocation) makeNodeFiles(plan *clusterinit.Plan) ([]newFile, error) {
 	if len(plan.Added) == 0 { // only a new node needs the CA's key
 		return nil, nil
 	}
@@ -191,7 +191,7 @@ func (c *invocation) makeNodeFiles(plan *clusterplan.Plan) ([]newFile, error) {
 			newFile{filepath.Join(folder, "ca.crt"), caCertificate},
 			newFile{filepath.Join(folder, n.Name+".crt"), certificate},
 			newFile{filepath.Join(folder, n.Name+".key"), key},
-			newFile{filepath.Join(folder, clusterplan.NodeFile), configuration})
+			newFile{filepath.Join(folder, clusterinit.NodeFile), configuration})
 	}
 	return files, nil
 }
@@ -199,7 +199,7 @@ func (c *invocation) makeNodeFiles(plan *clusterplan.Plan) ([]newFile, error) {
 // findOrMakeCA returns the CA in the plan's directory, or creates one. For a new CA it also returns the files to write.
 // It creates a CA only for a new cluster. An existing CA must be able to sign, and the existing nodes must trust it, or
 // they would refuse the new nodes.
-func (c *invocation) findOrMakeCA(plan *clusterplan.Plan) (certificate []byte, ca tls.Certificate, files []newFile, _ error) {
+func (c *invocation) findOrMakeCA(plan *clusterinit.Plan) (certificate []byte, ca tls.Certificate, files []newFile, _ error) {
 	file := filepath.Join(plan.Dir, "ca")
 	certificate, errCertificate := os.ReadFile(file + ".crt")
 	key, errKey := os.ReadFile(file + ".key")
@@ -264,8 +264,8 @@ func createFile(f newFile) error {
 }
 
 // warnOfPlan prints the warnings that `config check` would give for the first new configuration file.
-func (c *invocation) warnOfPlan(plan *clusterplan.Plan) {
-	cfg, _, err := config.Load(filepath.Join(plan.Dir, plan.Added[0].Name, clusterplan.NodeFile), nil)
+func (c *invocation) warnOfPlan(plan *clusterinit.Plan) {
+	cfg, _, err := config.Load(filepath.Join(plan.Dir, plan.Added[0].Name, clusterinit.NodeFile), nil)
 	if err != nil {
 		return // ConfigurationOf has parsed the same text
 	}

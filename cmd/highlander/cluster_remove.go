@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 // leaveCluster runs `cluster leave`, which takes this node out of its cluster. If Prometheus servers have a
@@ -59,7 +59,7 @@ because that reload stops a server's scrapes or alerts for up to two minutes:
   2. highlander source promote GROUP STANDBY
   3. Do the same with the other server, which is the standby now.
   4. For each server: highlander source forget --path %s GROUP SOURCE
-`, text.List(names), printable(node), text.ShellWord(printable(node)))
+`, humanize.List(names), printable(node), humanize.ShellWord(printable(node)))
 }
 
 // advise prints advice after the result of a command. With JSON output it prints to standard error instead.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/internal/text"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 func expandEnvFlag(category string) cli.Flag {
@@ -89,11 +89,11 @@ func (c *invocation) withOwnFile(sentence string) string {
 	if !c.IsSet("config.file") || c.IsSet("url") || c.IsSet("storage.path") || c.IsSet("admin.socket") {
 		return sentence
 	}
-	flags := " --config.file " + text.ShellWord(c.String("config.file"))
+	flags := " --config.file " + humanize.ShellWord(c.String("config.file"))
 	if c.Bool(config.ExpandEnvFlag) {
 		flags += " --" + config.ExpandEnvFlag
 	}
-	return text.Spans.ReplaceAllStringFunc(sentence, func(span string) string {
+	return humanize.Spans.ReplaceAllStringFunc(sentence, func(span string) string {
 		return nodeCommand.ReplaceAllStringFunc(span, func(command string) string { return command + flags })
 	})
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 func deadLetterCommand(p *program) *cli.Command {
@@ -57,7 +57,7 @@ func listDeadLetters(c *invocation) error {
 		}
 		t := newTable("ID", "DESTINATION", "GROUP", "SAMPLES", "WHEN", "STATUS", "ANSWER", "+SOURCE", "+BYTES")
 		for _, l := range letters {
-			t.addRow(l.ID, l.Destination, deadLetterGroup(&l), text.Number(l.Samples), c.out.agoText(l.At), deadLetterStatus(&l), l.Answer, l.Source, text.Size(l.Bytes))
+			t.addRow(l.ID, l.Destination, deadLetterGroup(&l), humanize.Number(l.Samples), c.out.agoText(l.At), deadLetterStatus(&l), l.Answer, l.Source, humanize.Size(l.Bytes))
 		}
 		c.out.printTable(t)
 	})
@@ -90,8 +90,8 @@ func printDeadLetter(out *printer, l *api.DeadLetter) {
 		{"source", l.Source},
 		{"log entry", fmt.Sprint(l.Index)},
 		{"refused", timeText(l.At) + " UTC, " + out.agoText(l.At)},
-		{"samples", text.Number(l.Samples)},
-		{"size", text.Size(l.Bytes)},
+		{"samples", humanize.Number(l.Samples)},
+		{"size", humanize.Size(l.Bytes)},
 		{"status", deadLetterStatus(l)},
 		{"answer", l.Answer},
 	} {
@@ -104,7 +104,7 @@ func printDeadLetter(out *printer, l *api.DeadLetter) {
 		for name, value := range s.Labels {
 			series[model.LabelName(name)] = model.LabelValue(value)
 		}
-		t.addRow(text.Number(s.Samples), text.Number(s.Histograms), timeWithMillisecondsText(s.OldestMS), timeWithMillisecondsText(s.NewestMS), series.String())
+		t.addRow(humanize.Number(s.Samples), humanize.Number(s.Histograms), timeWithMillisecondsText(s.OldestMS), timeWithMillisecondsText(s.NewestMS), series.String())
 	}
 	out.printTable(t)
 }
@@ -131,7 +131,7 @@ func changeDeadLetters(op, done string) func(*invocation) error {
 		return c.out.printDone(struct {
 			api.LetterChange
 			api.Effect
-		}{command, effect}, done, text.Count(effect.Letters, "dead letter"), text.Count(effect.Samples, "sample"))
+		}{command, effect}, done, humanize.Count(effect.Letters, "dead letter"), humanize.Count(effect.Samples, "sample"))
 	}
 }
 
@@ -151,5 +151,5 @@ func confirmPurge(c *invocation, selected api.LetterSelection) error {
 	if n == 0 {
 		return nil // no question is needed: there is nothing to lose
 	}
-	return c.confirm("This drops %s with %s. There is no other copy.", text.Count(n, "dead letter"), text.Count(samples, "sample"))
+	return c.confirm("This drops %s with %s. There is no other copy.", humanize.Count(n, "dead letter"), humanize.Count(samples, "sample"))
 }

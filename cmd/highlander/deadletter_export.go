@@ -10,9 +10,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/text"
-	"github.com/highlander-io/highlander/cmd/internal/tools/openmetrics"
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/cmd/internal/openmetrics"
+	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 // exportCommand defines `dead-letter export`. Dead letters are samples that a storage has refused, and selection has
@@ -61,14 +61,14 @@ func exportDeadLetters(c *invocation) error {
 	switch {
 	case unprintable > 0 && c.isTerminal:
 		fmt.Fprintf(c.errOut, "warning: control characters in the labels of %s series are shown as \\uXXXX; "+
-			"for an import, write the output to a file\n", text.Number(unprintable))
+			"for an import, write the output to a file\n", humanize.Number(unprintable))
 	case unprintable > 0:
 		fmt.Fprintf(c.errOut, "warning: the output has control characters, in the labels of %s series: "+
-			"do not print it to a terminal\n", text.Number(unprintable))
+			"do not print it to a terminal\n", humanize.Number(unprintable))
 	}
-	fmt.Fprintf(c.errOut, "Exported %s of %s.\n", text.Count(samples, "sample"), text.Count(len(letters), "dead letter"))
+	fmt.Fprintf(c.errOut, "Exported %s of %s.\n", humanize.Count(samples, "sample"), humanize.Count(len(letters), "dead letter"))
 	for reason, n := range export.LeftOut() {
-		fmt.Fprintf(c.errOut, "warning: left out %s: %s\n", text.Count(n, "sample"), reason)
+		fmt.Fprintf(c.errOut, "warning: left out %s: %s\n", humanize.Count(n, "sample"), reason)
 	}
 	return nil
 }
@@ -89,7 +89,7 @@ func selectForExport(c *invocation) ([]api.DeadLetter, error) {
 	}
 	var tenants []string
 	for _, l := range letters {
-		tenants = append(tenants, "--tenant "+text.ShellWord(l.Tenant))
+		tenants = append(tenants, "--tenant "+humanize.ShellWord(l.Tenant))
 	}
 	slices.Sort(tenants)
 	if tenants = slices.Compact(tenants); len(tenants) > 1 {

@@ -9,9 +9,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/text"
-	"github.com/highlander-io/highlander/cmd/internal/tools/client"
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/api/apiclient"
+	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 func destinationCommand(p *program) *cli.Command {
@@ -51,7 +51,7 @@ func listDestinations(c *invocation) error {
 func changeDestination(op, done string) func(*invocation) error {
 	return func(c *invocation) error {
 		name := c.Args().First()
-		return c.sendChange("/v1/destination", api.DestinationChange{Op: op, Name: name}, done, name, text.Arguments(name))
+		return c.sendChange("/v1/destination", api.DestinationChange{Op: op, Name: name}, done, name, humanize.Arguments(name))
 	}
 }
 
@@ -94,23 +94,23 @@ func (c *invocation) sendDrop(command api.DestinationChange, done string) error 
 		api.Effect
 	}{DestinationChange: command}
 	err := c.nodeClient().post("/v1/destination", command, &result.Effect)
-	failed, wasSent := errors.AsType[*client.Error](err)
+	failed, wasSent := errors.AsType[*apiclient.Error](err)
 	if wasSent && failed.Status == http.StatusNotFound && command.Op == "forget" {
 		return c.out.printDone(result, "Nothing to forget: %s", err)
 	}
 	if err != nil {
 		return err
 	}
-	return c.out.printDone(result, done, text.Count(result.Samples, "sample"), command.Name)
+	return c.out.printDone(result, done, humanize.Count(result.Samples, "sample"), command.Name)
 }
 
 // describeLoss says which samples the destination will never get if the command is carried out.
 func describeLoss(d *api.DestinationStatus, command api.DestinationChange) string {
-	backlog := fmt.Sprintf("%s (%s)", text.Count(d.Backlog.Samples, "sample"), text.Size(d.Backlog.Bytes))
+	backlog := fmt.Sprintf("%s (%s)", humanize.Count(d.Backlog.Samples, "sample"), humanize.Size(d.Backlog.Bytes))
 	switch {
 	case command.Op == "forget":
 		return fmt.Sprintf("This drops the backlog of %s, %s, and its dead letters with %s. %[1]s never gets them.",
-			d.Name, backlog, text.Count(d.Samples.DeadLetter, "sample"))
+			d.Name, backlog, humanize.Count(d.Samples.DeadLetter, "sample"))
 	case command.To > 0:
 		return fmt.Sprintf("This drops the backlog of %s up to entry %d, at most %s. %[1]s never gets them.", d.Name, command.To, backlog)
 	default:

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"net/url"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 func showDestinationHistory(c *invocation) error {
@@ -27,9 +27,9 @@ func printDestinationHistory(out *printer, h *api.DestinationHistory) {
 	for _, d := range h.Days {
 		down := ""
 		if d.DownSeconds > 0 {
-			down = text.Seconds(d.DownSeconds)
+			down = humanize.Seconds(d.DownSeconds)
 		}
-		days.addRow(d.Date, text.Size(d.SentBytes), api.UptimeText(d.Uptime), text.Number(d.Outages), down)
+		days.addRow(d.Date, humanize.Size(d.SentBytes), api.UptimeText(d.Uptime), humanize.Number(d.Outages), down)
 	}
 	fmt.Fprintln(out)
 	out.printTable(days)
@@ -43,6 +43,6 @@ func printDestinationHistory(out *printer, h *api.DestinationHistory) {
 	fmt.Fprintln(out)
 	out.printTable(outages)
 	if h.OutageCount > uint64(len(h.Outages)) {
-		fmt.Fprintf(out, "These are the last %d of %s outages.\n", len(h.Outages), text.Number(h.OutageCount))
+		fmt.Fprintf(out, "These are the last %d of %s outages.\n", len(h.Outages), humanize.Number(h.OutageCount))
 	}
 }

@@ -7,10 +7,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/tools/doctor"
-	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/cmd/internal/doctor"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/server"
 )
 
 // packagedConfig is where the packages put the configuration file.

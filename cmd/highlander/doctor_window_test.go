@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/api"
 )
 
 func TestDoctorConfirmsNoWindowIfTheControlSampleFails(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/api"
 )
 
 // A filter with a typo matches nothing, which would look like "all is well". So commands check the names in their

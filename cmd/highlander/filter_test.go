@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/api"
 )
 
 func TestFilterWithAnUnknownNameSaysSo(t *testing.T) {

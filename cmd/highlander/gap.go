@@ -10,8 +10,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 func gapCommand(p *program) *cli.Command {
@@ -70,7 +70,7 @@ func listGaps(c *invocation) error {
 		case all == 0:
 			fmt.Fprintf(c.out, "No gaps since %s UTC, when the recording began.\n", timeText(list.Since))
 		case len(list.Gaps) == 0:
-			fmt.Fprintf(c.out, "None of %s matches.\n", text.Count(all, "listed gap"))
+			fmt.Fprintf(c.out, "None of %s matches.\n", humanize.Count(all, "listed gap"))
 		default:
 			printGaps(c.out, list.Gaps)
 			c.printRefills(list.Gaps)
@@ -101,7 +101,7 @@ func printGaps(out *printer, gaps []api.Gap) {
 			missing = ""
 		}
 		t.addRow(id, cmp.Or(g.GroupText(), "(several)"), cmp.Or(g.Destination, "(all)"), timeOr(g.From, "unknown"), timeOr(g.To, "now"),
-			missing, g.State, g.Cause, out.agoText(g.FoundAt), g.ClosedBy, text.Number(g.LateSamples))
+			missing, g.State, g.Cause, out.agoText(g.FoundAt), g.ClosedBy, humanize.Number(g.LateSamples))
 	}
 	out.printTable(t)
 	slices.Sort(causes)
@@ -160,7 +160,7 @@ func acknowledgeGaps(c *invocation) error {
 	if len(effect.Gaps) == 0 {
 		return c.out.printDone(effect, "No such gap is open.")
 	}
-	return c.out.printDone(effect, "Acknowledged: %s.", text.Count(len(effect.Gaps), "gap"))
+	return c.out.printDone(effect, "Acknowledged: %s.", humanize.Count(len(effect.Gaps), "gap"))
 }
 
 // acknowledgeFindings runs `gap acknowledge --findings`. Findings are the periods in which verify has found a storage
@@ -176,5 +176,5 @@ func acknowledgeFindings(c *invocation, selected api.GapChange) error {
 	if len(effect.Findings) == 0 {
 		return c.out.printDone(effect, "No finding is open.")
 	}
-	return c.out.printDone(effect, "Acknowledged: %s. That time remains unverified.", text.Count(len(effect.Findings), "finding"))
+	return c.out.printDone(effect, "Acknowledged: %s. That time remains unverified.", humanize.Count(len(effect.Findings), "finding"))
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/tools/client"
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/api/apiclient"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 
 // nodeClient is the client of the node that a command's flags name.
 type nodeClient struct {
-	*client.Client
+	*apiclient.Client
 	ctx     context.Context // ends with the command, and then cancels its requests
 	command *cli.Context
 	socket  string // path of the admin socket; empty for a web port
@@ -34,7 +34,7 @@ func (c *invocation) nodeClient() *nodeClient {
 	base, origin := c.lookupFlag("url")
 	namesDir := c.IsSet("storage.path") || c.IsSet("config.file")
 	if base != "" && (c.IsSet("url") || !namesDir && !c.IsSet("admin.socket")) {
-		n.Client = client.ForWebPort(base)
+		n.Client = apiclient.ForWebPort(base)
 		if collectFlags(c.Command)["url"] == nil { // the node on this machine must not get a command that is meant for another node
 			n.unfit = usageErrorf(c.Context, "%s names the web port of a node, but this command needs the admin socket: run it on that node, with --storage.path DIR", origin)
 		}
@@ -50,7 +50,7 @@ func (c *invocation) nodeClient() *nodeClient {
 		elsewhere = "ask another machine's node with --url http://n1:6745"
 	}
 	n.socket = socket
-	n.Client = client.ForSocket(socket, elsewhere)
+	n.Client = apiclient.ForSocket(socket, elsewhere)
 	n.IsUnattended = c.Bool("unattended")
 	return n
 }
@@ -83,15 +83,15 @@ func (n *nodeClient) sendRequest(path string, body []byte, result any) error {
 	if n.unfit != nil {
 		return n.unfit
 	}
-	timeout := client.Timeout
+	timeout := apiclient.Timeout
 	switch path {
 	case joinPath:
 		timeout = joinTimeout
 	case api.ReplayPath:
 		timeout = planTimeout
 	}
-	err := n.Do(n.ctx, client.Request{Path: path, Body: body, Timeout: timeout}, result)
-	if errors.Is(err, client.ErrBadURL) {
+	err := n.Do(n.ctx, apiclient.Request{Path: path, Body: body, Timeout: timeout}, result)
+	if errors.Is(err, apiclient.ErrBadURL) {
 		return usageErrorf(n.command, "--url: %s", err)
 	}
 	return err

@@ -10,7 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 // printer writes results: for people, or as JSON for programs.
@@ -36,7 +36,7 @@ func (p *printer) print(data any, printText func()) error {
 	if err := encoder.Encode(data); err != nil {
 		return err
 	}
-	_, err := io.WriteString(p, text.EscapeUnprintable(encoded.String()))
+	_, err := io.WriteString(p, humanize.EscapeUnprintable(encoded.String()))
 	return err
 }
 
@@ -99,11 +99,11 @@ func (p *printer) agoText(t time.Time) string {
 	}
 	switch d := p.now().Sub(t); {
 	case d < 0:
-		return text.Duration(-d) + " ahead"
+		return humanize.Duration(-d) + " ahead"
 	case d < time.Millisecond:
 		return "now"
 	default:
-		return text.Duration(d) + " ago"
+		return humanize.Duration(d) + " ago"
 	}
 }
 
@@ -113,11 +113,11 @@ func (p *printer) sinceText(t time.Time) string {
 	if age > 24*time.Hour {
 		layout = time.DateOnly
 	}
-	return fmt.Sprintf("(since %s, %s)", t.UTC().Format(layout), text.Duration(max(age, 0)))
+	return fmt.Sprintf("(since %s, %s)", t.UTC().Format(layout), humanize.Duration(max(age, 0)))
 }
 
 // printable quotes a text that could control the terminal (CLI-4).
-func printable(s string) string { return text.Printable(s) }
+func printable(s string) string { return humanize.Printable(s) }
 
 // timeText is a time in UTC, to the second.
 func timeText(t time.Time) string { return t.UTC().Format(time.DateTime) }
@@ -131,7 +131,7 @@ func timeWithMillisecondsText(ms int64) string {
 }
 
 // unbreakable matches a word for wrapText. A command between backquotes is one word, so that it can be copied and pasted.
-var unbreakable = regexp.MustCompile("(?:" + text.Spans.String() + `|\S)+`)
+var unbreakable = regexp.MustCompile("(?:" + humanize.Spans.String() + `|\S)+`)
 
 // wrapText divides a text into lines of at most width characters.
 func wrapText(text string, width int) (lines []string) {

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/text"
-	"github.com/highlander-io/highlander/cmd/internal/tools/audit/refill"
-	"github.com/highlander-io/highlander/cmd/internal/tools/audit/verify"
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/internal/humanize"
+	"github.com/highlander-io/highlander/verify"
+	"github.com/highlander-io/highlander/verify/refill"
 )
 
 // refillRound is what the runs share that refill a group's gap at one destination after another.
@@ -65,13 +65,13 @@ func (r *refillRun) runAtEveryDestination() error {
 		}
 		outcome := next.finishVisit(err)
 		if err != nil {
-			failures = append(failures, fmt.Errorf("destination %s: %w", text.Name(name), err))
+			failures = append(failures, fmt.Errorf("destination %s: %w", humanize.Name(name), err))
 		}
 		first.Others = append(first.Others, outcome)
 		isComplete = isComplete && outcome.Result == verify.Complete
 	}
 	if failures[0] != nil && len(first.Others) > 0 {
-		failures[0] = fmt.Errorf("destination %s: %w", text.Name(r.destination), failures[0])
+		failures[0] = fmt.Errorf("destination %s: %w", humanize.Name(r.destination), failures[0])
 	}
 	if err := errors.Join(append(failures, r.out.print(first, func() { r.printIncomplete(first) }))...); err != nil || isComplete {
 		return err
@@ -107,7 +107,7 @@ func (r *refillRun) runIfMissing() error {
 	}
 	if !r.out.json {
 		fmt.Fprintln(r.out)
-		r.say("Destination %s:", text.Name(r.destination))
+		r.say("Destination %s:", humanize.Name(r.destination))
 	}
 	return r.run()
 }
@@ -134,6 +134,6 @@ func (r *refillRun) printIncomplete(first destinationOutcome) {
 	}
 	if len(names) > 0 && len(first.Others) > 0 {
 		fmt.Fprintln(r.out)
-		r.say("The refill is not complete at %s.", text.Names(names))
+		r.say("The refill is not complete at %s.", humanize.Names(names))
 	}
 }

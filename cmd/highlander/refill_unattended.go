@@ -5,8 +5,8 @@ import (
 	"io"
 	"os"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/tools/audit/verify"
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/verify"
 )
 
 // ownBinary returns the path of this executable, which a node uses to start commands. It is empty if the path is

@@ -8,8 +8,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 // planTimeout is the answerTimeout of `destination replay`, for which the leader reads the retained part of the log.
@@ -88,7 +88,7 @@ func (c *invocation) startReplay(command api.ReplayChange) (effect api.ReplayEff
 
 // describePlan says what a replay sends to a destination again: the number of samples, their size and their time range.
 func describePlan(e api.ReplayEffect) string {
-	return fmt.Sprintf("%s (%s, from %s to %s UTC)", text.Count(e.Samples, "sample"), text.Size(e.Bytes),
+	return fmt.Sprintf("%s (%s, from %s to %s UTC)", humanize.Count(e.Samples, "sample"), humanize.Size(e.Bytes),
 		timeText(e.OldestAt), timeText(e.NewestAt))
 }
 
@@ -100,7 +100,7 @@ func (c *invocation) giveUpHeld(name string) error {
 		return err
 	}
 	if held := findDestination(&doc, name).Held; held != nil {
-		err := c.confirm("This gives up %s that %s has refused as too old.", text.Count(held.Samples, "sample"), name)
+		err := c.confirm("This gives up %s that %s has refused as too old.", humanize.Count(held.Samples, "sample"), name)
 		if err != nil {
 			return err
 		}
@@ -116,7 +116,7 @@ func (c *invocation) endReplay(command api.ReplayChange, done string) error {
 	if err := c.nodeClient().post(api.ReplayPath, command, &effect); err != nil {
 		return err
 	}
-	return c.out.printDone(effect, done, text.Count(effect.Samples, "sample"), command.Name)
+	return c.out.printDone(effect, done, humanize.Count(effect.Samples, "sample"), command.Name)
 }
 
 // findDestination returns the destination with this name, or the zero value.
@@ -164,8 +164,8 @@ func (c *invocation) followReplay(name string, id uint64) error {
 func describeProgress(d *api.DestinationStatus) string {
 	r := d.Replay
 	done := r.Samples - r.Remaining
-	line := fmt.Sprintf("Replay to %s: %d %%, %s of %s", printable(d.Name), 100*done/max(r.Samples, 1), text.Number(done),
-		text.Count(r.Samples, "sample"))
+	line := fmt.Sprintf("Replay to %s: %d %%, %s of %s", printable(d.Name), 100*done/max(r.Samples, 1), humanize.Number(done),
+		humanize.Count(r.Samples, "sample"))
 	if len(r.Dropped) > 0 {
 		line += "; dropped " + reasonsText(r.Dropped)
 	}
@@ -182,9 +182,9 @@ func describeProgress(d *api.DestinationStatus) string {
 // that relabelling did not drop.
 func (c *invocation) printReplayResult(name string, r *api.ReplayStatus) error {
 	err := c.out.printDone(r, "The replay to %s has ended: %s of %s delivered, %s in dead letters, dropped %s.", name,
-		text.Number(r.Delivered), text.Count(r.Samples, "sample"), text.Number(r.DeadLetter), reasonsText(r.Dropped))
+		humanize.Number(r.Delivered), humanize.Count(r.Samples, "sample"), humanize.Number(r.DeadLetter), reasonsText(r.Dropped))
 	if missing := r.Samples - r.Delivered - r.Dropped["relabel"]; err == nil && missing > 0 {
-		return fmt.Errorf("the storage has not confirmed %s; `highlander status` shows what to do", text.Count(missing, "sample"))
+		return fmt.Errorf("the storage has not confirmed %s; `highlander status` shows what to do", humanize.Count(missing, "sample"))
 	}
 	return err
 }

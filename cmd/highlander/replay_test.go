@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/test/expect"
 )
 

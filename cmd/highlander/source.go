@@ -8,9 +8,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 func sourceCommand(p *program) *cli.Command {
@@ -69,7 +69,7 @@ func listSources(c *invocation) error {
 		for _, s := range g.Sources {
 			rows = append(rows, sourceRow{g.Tenant, g.Name, s})
 			t.addRow(append(cells(g), s.Name, s.State, c.out.agoText(s.LastRequestAt), c.out.agoText(s.NewestSampleAt), fmt.Sprint(s.Weight), sourceNote(g, &s),
-				compareRate(g, &s), text.Number(s.Received))...)
+				compareRate(g, &s), humanize.Number(s.Received))...)
 			for _, path := range s.Paths {
 				t.addRow(append(cells(g), "  "+path.NameText(), path.StateText(), c.out.agoText(path.LastRequestAt),
 					c.out.agoText(path.NewestSampleAt), "", "", "", "")...)
@@ -109,7 +109,7 @@ func sourceNote(g *api.GroupStatus, s *api.SourceStatus) string {
 		notes = append(notes, "promoted")
 	}
 	if s.Filled > 0 {
-		notes = append(notes, text.Number(s.Filled)+" filled")
+		notes = append(notes, humanize.Number(s.Filled)+" filled")
 	}
 	return strings.Join(notes, ", ")
 }
@@ -175,13 +175,13 @@ func printSwitchovers(out *printer, history []api.Switchover) {
 		}
 		switch {
 		case s.MissingSeconds > 0:
-			gap = text.Seconds(max(s.MissingSeconds, s.LargestGapSeconds)) + s.GapText()
+			gap = humanize.Seconds(max(s.MissingSeconds, s.LargestGapSeconds)) + s.GapText()
 		case s.LargestGapSeconds != 0:
-			gap = text.Seconds(s.LargestGapSeconds)
+			gap = humanize.Seconds(s.LargestGapSeconds)
 		case s.From != "" && s.Backfilled == 0:
 			gap = "unknown" // the gap is measured at the first samples of the new source
 		}
-		t.addRow(out.agoText(s.At), timeText(s.At), s.FromText(), s.ToText(), s.Reason, text.Number(s.Backfilled), gap, fmt.Sprint(s.Epoch), text.Number(s.Deduplicated), boundary)
+		t.addRow(out.agoText(s.At), timeText(s.At), s.FromText(), s.ToText(), s.Reason, humanize.Number(s.Backfilled), gap, fmt.Sprint(s.Epoch), humanize.Number(s.Deduplicated), boundary)
 	}
 	out.printTable(t)
 }

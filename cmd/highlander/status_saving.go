@@ -3,8 +3,8 @@ package main
 import (
 	"fmt"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 // printSaving prints how many samples came in and how many were kept for delivery. It prints nothing unless a standby,
@@ -21,8 +21,8 @@ func printSaving(out *printer, groups []api.GroupStatus) {
 		g := &groups[i]
 		if s := &g.StandbySamples; s.Sent > 0 {
 			hasStandbys = true
-			t.addRow(append(cells(g), text.Number(s.Sent), text.Number(s.Stored), text.Number(s.Covered), reasonsText(s.Withheld),
-				reasonsText(s.Unexamined), text.Number(s.Pending), api.SumThroughput(*g).Saved())...)
+			t.addRow(append(cells(g), humanize.Number(s.Sent), humanize.Number(s.Stored), humanize.Number(s.Covered), reasonsText(s.Withheld),
+				reasonsText(s.Unexamined), humanize.Number(s.Pending), api.SumThroughput(*g).Saved())...)
 		}
 	}
 	if !hasStandbys {

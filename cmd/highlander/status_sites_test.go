@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
+	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/test/expect"
 )
 

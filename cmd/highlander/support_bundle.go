@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/common/version"
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/internal/text"
-	"github.com/highlander-io/highlander/cmd/internal/tools/bundle"
+	"github.com/highlander-io/highlander/cmd/internal/bundle"
+	"github.com/highlander-io/highlander/internal/humanize"
 	"github.com/highlander-io/highlander/wal"
 )
 
@@ -57,7 +57,7 @@ func writeSupportBundle(c *invocation) error {
 		Missing []string `json:"not_collected"`
 	}{path, collected.Names(), collected.Missing()}
 	return c.out.print(result, func() {
-		c.say("Wrote %s with %s.", path, text.Count(len(result.Files), "file"))
+		c.say("Wrote %s with %s.", path, humanize.Count(len(result.Files), "file"))
 		c.say("It contains names, addresses and the storages' error messages, so review it before you publish it. " +
 			"Attach the node's log output too, for example from `journalctl -u highlander`.")
 	})

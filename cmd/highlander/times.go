@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/verify/compare"
 )
 
 // readPeriod returns the period from --since to --until. An end in the future becomes now, and an empty period is a

@@ -20,8 +20,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/internal/text"
-	"github.com/highlander-io/highlander/cmd/internal/tools/clusterplan"
+	"github.com/highlander-io/highlander/cmd/internal/clusterinit"
+	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 // How many days certificates are valid by default.
@@ -87,10 +87,10 @@ func makeNodeCertificate(c *invocation) error {
 		return fmt.Errorf("certificate authority: %w (\"highlander tls ca\" makes it)", err)
 	}
 	dir, folder := c.String("dir"), filepath.Join(c.String("dir"), name)
-	if !clusterplan.HasNodeFolder(dir, name) {
+	if !clusterinit.HasNodeFolder(dir, name) {
 		if hasOwnCA(folder, name) {
 			return fmt.Errorf("the certificate in %s has its own CA: to renew it, add --dir %s; nothing was changed",
-				folder, text.ShellWord(folder))
+				folder, humanize.ShellWord(folder))
 		}
 		if err := checkNotRetired(ca.Leaf, dir); err != nil {
 			return err

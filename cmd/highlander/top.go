@@ -9,8 +9,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 func topCommand(p *program) *cli.Command {
@@ -84,7 +84,7 @@ func showTop(c *invocation) error {
 		Rule    string      `json:"rule"`
 		Dropped api.Traffic `json:"dropped"`
 	}{rule, top.Selected}, func() {
-		fmt.Fprintf(c.out, "# drops %s samples/s, %s of the bytes\n%s", text.Rate(top.Selected.SamplesPerSecond), top.Selected.ShareText(), rule)
+		fmt.Fprintf(c.out, "# drops %s samples/s, %s of the bytes\n%s", humanize.Rate(top.Selected.SamplesPerSecond), top.Selected.ShareText(), rule)
 	})
 }
 
@@ -108,7 +108,7 @@ func awaitTop(c *invocation, query url.Values) (api.Top, error) {
 func printTop(out *printer, top *api.Top, isFiltered bool) {
 	fmt.Fprintln(out, top.Summary())
 	if isFiltered {
-		fmt.Fprintf(out, "Selected: %s samples/s, %s of the bytes.\n", text.Rate(top.Selected.SamplesPerSecond), top.Selected.ShareText())
+		fmt.Fprintf(out, "Selected: %s samples/s, %s of the bytes.\n", humanize.Rate(top.Selected.SamplesPerSecond), top.Selected.ShareText())
 	}
 	if l := top.Label; l != nil {
 		fmt.Fprintf(out, "The label with the most values is %s: %s.\n", printable(l.Name), l.ValuesText())
@@ -125,7 +125,7 @@ func printTop(out *printer, top *api.Top, isFiltered bool) {
 			t.titles = append(t.titles, "TENANT")
 		}
 		for _, l := range list.lines {
-			t.addRow(l.ShareText(), text.Rate(l.SamplesPerSecond), text.Size(int64(l.BytesPerSecond)),
+			t.addRow(l.ShareText(), humanize.Rate(l.SamplesPerSecond), humanize.Size(int64(l.BytesPerSecond)),
 				top.SeriesText(l.Traffic), top.NewSeriesText(l.Traffic), l.Name, l.Tenant)
 		}
 		fmt.Fprintln(out)

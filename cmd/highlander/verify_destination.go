@@ -7,9 +7,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/text"
+	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 // parseVerifySettings returns a configuration with only the keys that say what to compare. shown is the YAML that a
@@ -49,7 +49,7 @@ func (r *comparison) chooseDestination(known []string, c *config.Config) (config
 		return config.Verify{}, errors.New("the node has no destination")
 	}
 	if !slices.Contains(known, r.destination) {
-		return config.Verify{}, fmt.Errorf("which destination writes to the storage? Set --destination to one of %s", text.Names(known))
+		return config.Verify{}, fmt.Errorf("which destination writes to the storage? Set --destination to one of %s", humanize.Names(known))
 	}
 	if own := c.VerifyOf(r.destination); own.QueryURL != "" {
 		return own, nil

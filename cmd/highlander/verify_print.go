@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/highlander-io/highlander/cmd/internal/text"
-	"github.com/highlander-io/highlander/cmd/internal/tools/audit/compare"
-	"github.com/highlander-io/highlander/cmd/internal/tools/audit/replicas"
-	"github.com/highlander-io/highlander/cmd/internal/tools/audit/verify"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/internal/humanize"
+	"github.com/highlander-io/highlander/verify"
+	"github.com/highlander-io/highlander/verify/compare"
+	"github.com/highlander-io/highlander/verify/replicas"
 )
 
 // kindTexts has the text for each kind: the name of a fault, or a description of the samples in a harmless difference.
@@ -48,7 +48,7 @@ var bufferTexts = map[verify.Buffer]string{verify.Central: "in central backlog",
 // say prints a wrapped paragraph. It escapes unprintable characters, because the text may contain names from the
 // network.
 func (c *invocation) say(format string, args ...any) {
-	c.out.printWrapped("", "", text.EscapeUnprintable(fmt.Sprintf(format, args...)))
+	c.out.printWrapped("", "", humanize.EscapeUnprintable(fmt.Sprintf(format, args...)))
 }
 
 // printReport prints, for each group, what was compared, the harmless differences, and the findings, which are the
@@ -68,11 +68,11 @@ func (r *comparison) printReport(report *verify.Report) {
 			fmt.Fprintln(r.out, "\nDifferences that are not errors, and are not refilled:")
 		}
 		for _, d := range g.Differences {
-			line := fmt.Sprintf("%s %s, such as %s", text.Count(d.Samples, "sample"), kindTexts[d.Kind], shortSeries(d))
+			line := fmt.Sprintf("%s %s, such as %s", humanize.Count(d.Samples, "sample"), kindTexts[d.Kind], shortSeries(d))
 			if d.Kind == compare.StandbyRules && !report.Unread.IsZero() {
 				line += " (a skipped server may have been current)"
 			}
-			r.out.printWrapped("", "- ", text.EscapeUnprintable(line))
+			r.out.printWrapped("", "- ", humanize.EscapeUnprintable(line))
 			r.printReasons("  ", d.Reasons)
 		}
 		if len(g.Findings) > 0 {
@@ -89,9 +89,9 @@ func (r *comparison) printUnread(unread replicas.Unread) {
 		r.say("Skipped a server: %s.", server.Reason)
 	}
 	for _, id := range unread.Groups {
-		name := text.Name(id.Name)
+		name := humanize.Name(id.Name)
 		if id.Tenant != "" {
-			name += " of tenant " + text.Name(id.Tenant)
+			name += " of tenant " + humanize.Name(id.Tenant)
 		}
 		r.say("Group %s was not compared, because none of its servers was read.", name)
 	}
@@ -101,23 +101,23 @@ func (r *comparison) printUnread(unread replicas.Unread) {
 func describeServers(g *verify.GroupReport) string {
 	var names []string
 	if g.Name != config.Default().Sources.DefaultGroup {
-		names = append(names, "group "+text.Name(g.Name))
+		names = append(names, "group "+humanize.Name(g.Name))
 	}
 	if g.Tenant != "" {
-		names = append(names, "tenant "+text.Name(g.Tenant))
+		names = append(names, "tenant "+humanize.Name(g.Tenant))
 	}
 	if len(names) == 0 {
-		return text.List(g.Servers)
+		return humanize.List(g.Servers)
 	}
-	return fmt.Sprintf("%s (%s)", text.List(g.Servers), strings.Join(names, ", "))
+	return fmt.Sprintf("%s (%s)", humanize.List(g.Servers), strings.Join(names, ", "))
 }
 
 // describeChecked says which series of a group were compared. If the servers' scrapes cover noticeably less than the
 // requested period, it says so too.
 func (r *comparison) describeChecked(report *verify.Report, g *verify.GroupReport) (sentences string) {
 	checked := g.Checked
-	others := fmt.Sprintf("%s of %s", text.Count(checked.OtherSamples, "sample"), text.Count(checked.Instances, "instance"))
-	ups := fmt.Sprintf("Checked every up series of %s (%s)", text.Count(checked.Targets, "target"), text.Count(checked.UpSamples, "sample"))
+	others := fmt.Sprintf("%s of %s", humanize.Count(checked.OtherSamples, "sample"), humanize.Count(checked.Instances, "instance"))
+	ups := fmt.Sprintf("Checked every up series of %s (%s)", humanize.Count(checked.Targets, "target"), humanize.Count(checked.UpSamples, "sample"))
 	if checked.Targets == 0 {
 		ups = "Checked no up series, because none is sent"
 	}
@@ -128,7 +128,7 @@ func (r *comparison) describeChecked(report *verify.Report, g *verify.GroupRepor
 		sentences = fmt.Sprintf("%s, and all other series: %s.", ups, others)
 	default:
 		sentences = fmt.Sprintf("%s, and at least one series of each metric of each job: %s, %s.", ups,
-			text.Count(checked.Metrics, "metric"), others)
+			humanize.Count(checked.Metrics, "metric"), others)
 	}
 	const unremarkable = 5 * time.Minute
 	if !checked.From.IsZero() && (checked.From.Sub(report.From) > unremarkable || report.To.Sub(checked.To) > unremarkable) {
@@ -141,7 +141,7 @@ func (r *comparison) describeChecked(report *verify.Report, g *verify.GroupRepor
 func (r *comparison) notesOn(g *verify.GroupReport) (notes []string) {
 	add := func(names []string, format string) {
 		if len(names) > 0 {
-			notes = append(notes, fmt.Sprintf(format, text.Names(names)))
+			notes = append(notes, fmt.Sprintf(format, humanize.Names(names)))
 		}
 	}
 	add(g.EmptyServers, "Found no scrapes of this period on %s.")
@@ -192,8 +192,8 @@ func (r *comparison) printFindings(findings []verify.Finding) {
 		}
 		row := []string{
 			cmp.Or(bufferTexts[f.Buffer], kindTexts[f.Kind]),
-			f.From.Format("Jan 02 15:04:05"), text.Duration(max(f.To.Sub(f.From), time.Second)),
-			text.Number(f.Samples), text.Number(f.Instances), jobsText, series, mainReason(f.Reasons),
+			f.From.Format("Jan 02 15:04:05"), humanize.Duration(max(f.To.Sub(f.From), time.Second)),
+			humanize.Number(f.Samples), humanize.Number(f.Instances), jobsText, series, mainReason(f.Reasons),
 		}
 		t.addRow(row[:len(columns)]...)
 	}
@@ -219,8 +219,8 @@ func mainReason(reasons verify.Reasons) string {
 // printReasons prints a line for each reason why refill does not send some samples, with their number and an example.
 func (r *comparison) printReasons(indent string, reasons verify.Reasons) {
 	for _, c := range reasons {
-		line := fmt.Sprintf("%s: %s (%s, such as %s)", c.Reason, c.Reason.Explain(), text.Count(c.Samples, "sample"), metricOf(c.Example))
-		r.out.printWrapped("", indent+"- ", text.EscapeUnprintable(line))
+		line := fmt.Sprintf("%s: %s (%s, such as %s)", c.Reason, c.Reason.Explain(), humanize.Count(c.Samples, "sample"), metricOf(c.Example))
+		r.out.printWrapped("", indent+"- ", humanize.EscapeUnprintable(line))
 	}
 }
 
@@ -305,7 +305,7 @@ func (r *comparison) explainMerged(g *verify.GroupReport) {
 	r.say("Some series of one server differ only in the replica label %s, such as %s. Removing that label merges them, "+
 		"so samples are lost, and refill does not send these series. Rename the label with metric_relabel_configs in the "+
 		"scrape job, or use a replica label that no target has, such as __replica__.",
-		text.Names(g.MergingLabels), g.Findings[i].Example)
+		humanize.Names(g.MergingLabels), g.Findings[i].Example)
 }
 
 // describeCoverage returns a sentence that says which series a "complete" result covers.
@@ -351,7 +351,7 @@ func (c *invocation) refillCommandFor(report *verify.Report) string {
 		return ""
 	}
 	words := []string{"highlander", "refill"}
-	add := func(flag, value string) { words = append(words, "--"+flag, text.ShellWord(value)) }
+	add := func(flag, value string) { words = append(words, "--"+flag, humanize.ShellWord(value)) }
 	for _, server := range c.StringSlice("prometheus") {
 		add("prometheus", withoutSecrets(server))
 	}

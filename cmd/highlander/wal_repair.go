@@ -11,11 +11,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/highlander-io/highlander/cmd/internal/api"
-	"github.com/highlander-io/highlander/cmd/internal/node/datadir"
-	"github.com/highlander-io/highlander/cmd/internal/text"
-	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/internal/humanize"
+	"github.com/highlander-io/highlander/server"
+	"github.com/highlander-io/highlander/server/datadir"
 )
 
 func repairCommand(p *program) *cli.Command {
@@ -94,14 +94,14 @@ func printRepair(out *printer, r *api.Repair) {
 	if r.Resumed {
 		fmt.Fprintln(out, "Completed the repair that was interrupted.")
 	} else {
-		fmt.Fprintf(out, "Batches kept: %s\nEntries that cannot be read: %s\n", text.Number(r.Batches), text.Number(r.LostEntries))
+		fmt.Fprintf(out, "Batches kept: %s\nEntries that cannot be read: %s\n", humanize.Number(r.Batches), humanize.Number(r.LostEntries))
 	}
 	if r.LostUndelivered > 0 {
-		fmt.Fprintf(out, "Of these, not delivered yet: %s. Any samples in them are lost.\n", text.Number(r.LostUndelivered))
+		fmt.Fprintf(out, "Of these, not delivered yet: %s. Any samples in them are lost.\n", humanize.Number(r.LostUndelivered))
 		fmt.Fprintf(out, "Samples are missing %s.\n", datadir.Loss{From: r.MissingFrom, To: r.MissingTo}.Period())
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Backlogs)) {
-		fmt.Fprintf(out, "Backlog of %s: %s\n", printable(name), text.Count(r.Backlogs[name], "sample"))
+		fmt.Fprintf(out, "Backlog of %s: %s\n", printable(name), humanize.Count(r.Backlogs[name], "sample"))
 	}
 	fmt.Fprintf(out, "Start the node. The damaged files are in %s: delete them when the backlog is delivered.\n", printable(r.Aside))
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // Outcome is the result of one attempt. It tells the caller how to go on.

@@ -8,7 +8,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // FuzzAnswer classifies arbitrary answers. Pauses and texts are limited, and only a 2xx counts as delivered.

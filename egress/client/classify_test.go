@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/egress/client"
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
 

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"sync"
 
-	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/internal/compact"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // messages holds buffers for decompressed requests, which take about a megabyte each.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/egress/client"
-	"github.com/highlander-io/highlander/fsm/wire"
 	"github.com/highlander-io/highlander/internal/compact"
+	"github.com/highlander-io/highlander/internal/wire"
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/pipes"
 )

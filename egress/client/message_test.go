@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/common/config"
 
 	"github.com/highlander-io/highlander/egress/client"
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
 

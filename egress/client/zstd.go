@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // How long Snappy is used after a destination has not accepted zstd.

@@ -13,7 +13,7 @@
 //
 // Times and distances are milliseconds.
 //
-// This package is not part of highlander's API, and any release may change it. It is outside ingest/internal only because
+// This package is not part of highlander's API, and any release may change it. It is outside ingest only because
 // the commands import it.
 //
 // # Terms

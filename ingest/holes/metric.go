@@ -3,7 +3,7 @@ package holes
 import (
 	"strings"
 
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // Traits classifies a series by its name and labels. A plain gauge has no traits.

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/highlander-io/highlander/fsm"
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // requestIndex finds buffered requests by their id, or by their source in order of arrival. It also adds up their sizes. It has no lock,

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // The leader's clock may be wrong, and somebody may set it while the node leads. So the tracker has clocks of its own.

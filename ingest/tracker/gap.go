@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // gapWait records since when the current source has waited for a standby, at the gap that begins at sample time from.

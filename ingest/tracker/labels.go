@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // An external label has the same value in all series of a request. If its value differs between requests of one group,

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // The replica label is removed from every series. If an exporter has a label of the same name, lag{replica="0"} and

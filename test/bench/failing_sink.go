@@ -5,7 +5,7 @@ import (
 	"math"
 	"sync"
 
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // failingSink compares each sample of a failingSite with what the servers have scraped. `up` and stale markers are only counted.

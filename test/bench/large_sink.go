@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // largeSink is a storage that checks each series of a largeSite for holes. Like a storage without an out-of-order window,

@@ -26,7 +26,7 @@ var (
 	serversRound   = flag.Duration("servers-round", 40*time.Second, "how long a round of the scenarios servers and disk lasts")
 	serverInterval = flag.Duration("servers-interval", 4*time.Second, "the scrape interval in these scenarios")
 	pairSeries     = flag.Int("servers-series", serverSeries, "series of the pair in the scenario servers")
-	captureDir     = flag.String("capture", "", "a directory for some requests of these scenarios, which benchmarks of fsm/wire can read")
+	captureDir     = flag.String("capture", "", "a directory for some requests of these scenarios, which benchmarks of internal/wire can read")
 )
 
 const serverSeries = 80_000

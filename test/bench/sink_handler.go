@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"sync"
 
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // sinkHandler returns a handler for remote write 1.0 that passes each request to store, while it holds mu.

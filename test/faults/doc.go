@@ -22,7 +22,7 @@
 //	FAU-2 no namespace and no mount outlives the test process, also when it is killed
 //	FAU-3 a test sends its requests to a node from the node's own namespace, so they arrive also when the node's link is cut
 //
-// Controls: in a build for tests (go build -tags seams; cmd/server/seams.go) a guard against losses is switched off. The same test and the
+// Controls: in a build for tests (go build -tags seams; server/seams.go) a guard against losses is switched off. The same test and the
 // same checker must then find lost samples. That build also sets the clock of a running node, and is the later version in the test of an
 // upgrade.
 //

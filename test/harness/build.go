@@ -58,7 +58,7 @@ func Binary(t testing.TB) string {
 	return pathOf(t, build)
 }
 
-// SeamsBinary returns the path of a binary that is built for tests. An environment variable changes its behaviour: cmd/server/seams.go says
+// SeamsBinary returns the path of a binary that is built for tests. An environment variable changes its behaviour: server/seams.go says
 // how.
 func SeamsBinary(t testing.TB) string {
 	t.Helper()

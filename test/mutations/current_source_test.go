@@ -3,14 +3,14 @@ package mutations
 var ofCurrentSource = []mutation{
 	{
 		name:     "a postponed sample is given up without a replacement",
-		file:     "ingest/internal/fill/exchange.go",
+		file:     "ingest/fill/exchange.go",
 		old:      "if t.isReplacedInLog(r, h, on.next) {",
 		new:      "if true {",
 		caughtBy: in("ingest", "CurrentSourceLosesNothingWhateverIsSent"),
 	},
 	{
 		name:     "a skipped scrape costs the current source a series that nothing replaces",
-		file:     "ingest/internal/fill/current.go",
+		file:     "ingest/fill/current.go",
 		old:      " && a.mayLeaveOut(r, s.Sample)",
 		new:      "",
 		caughtBy: in("ingest", "CurrentSourceLosesNothingWhateverIsSent"),

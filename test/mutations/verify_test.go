@@ -1,6 +1,6 @@
 package mutations
 
-const tools = "cmd/internal/tools/audit/"
+const tools = "verify/"
 
 var verdicts = in(tools+"absence", "Verdicts")
 
@@ -126,52 +126,52 @@ var ofVerify = []mutation{
 	},
 	{
 		name:     "the proven period spans findings",
-		file:     "cmd/internal/proof/compared.go",
+		file:     "api/proof/compared.go",
 		old:      `periodsOf(p.Unmended)`,
 		new:      `periodsOf(nil)`,
 		caughtBy: in(tools+"refill", "HistoriesOfProofs"),
 	},
 	{
 		name:     "an unattended refill repeats what was confirmed",
-		file:     "cmd/internal/node/unattended/gaps.go",
+		file:     "server/autoverify/gaps.go",
 		old:      `!record.HasSentAll && `,
 		new:      ``,
-		caughtBy: in("cmd/internal/node/unattended", "GapIsGivenUp"),
+		caughtBy: in("server/autoverify", "GapIsGivenUp"),
 	},
 	{
 		name:     "time that no server has resolves a finding",
-		file:     "cmd/internal/proof/findings.go",
+		file:     "api/proof/findings.go",
 		old:      `resolved.within(g.Scraped...)`,
 		new:      `resolved.within(since(g.Scraped[0].From))`,
-		caughtBy: in("cmd/internal/proof", "WhatRunsProve"),
+		caughtBy: in("api/proof", "WhatRunsProve"),
 	},
 	{
 		name:     "a run without a server resolves a finding",
-		file:     "cmd/internal/proof/findings.go",
+		file:     "api/proof/findings.go",
 		old:      `r.Selection.LacksServers || `,
 		new:      ``,
-		caughtBy: in("cmd/internal/proof", "WhatRunsProve"),
+		caughtBy: in("api/proof", "WhatRunsProve"),
 	},
 	{
 		name:     "merged findings hide a new one",
-		file:     "cmd/internal/proof/findings.go",
+		file:     "api/proof/findings.go",
 		old:      ` && isExact(known)`,
 		new:      ``,
-		caughtBy: in("cmd/internal/proof", "MergedFindingsHideNoNewOneOnceTheyAreAcknowledged"),
+		caughtBy: in("api/proof", "MergedFindingsHideNoNewOneOnceTheyAreAcknowledged"),
 	},
 	{
 		name:     "a second attempt repeats what the storage does not show",
-		file:     tools + "verify/shown.go",
+		file:     tools + "shown.go",
 		old:      `stored.Load() < plan.expectedStored`,
 		new:      `stored.Load() < plan.expectedStored-1`,
 		caughtBy: in(tools+"refill", "NoSecondAttemptSendsIfOneSampleIsNotShown"),
 	},
 	{
 		name:     "a refill at one destination counts for another",
-		file:     "cmd/internal/node/unattended/gaps.go",
+		file:     "server/autoverify/gaps.go",
 		old:      `RefilledAt(groupOf(g), s.name)`,
 		new:      `RefilledAt(groupOf(g), "")`,
-		caughtBy: in("cmd/internal/node/unattended", "DestinationThatWasDownRefillsTheGapThatItInherits"),
+		caughtBy: in("server/autoverify", "DestinationThatWasDownRefillsTheGapThatItInherits"),
 	},
 	{
 		name:     "a destination inherits a gap from before it was added",

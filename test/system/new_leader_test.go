@@ -8,15 +8,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
 
 // waitDestinationIn returns the status of the only destination, once a node that leads shows it in a state.
-func waitDestinationIn(t *testing.T, n *harness.Node, state string) (d server.DestinationStatus) {
+func waitDestinationIn(t *testing.T, n *harness.Node, state string) (d api.DestinationStatus) {
 	expect.Eventually(t, "a destination that is "+state, func() error {
-		var doc server.Document
+		var doc api.Document
 		_, body, err := n.Get("/api/v1/status")
 		if err != nil {
 			return err

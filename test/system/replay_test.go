@@ -11,17 +11,17 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highlander-io/highlander/cmd/server"
+	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 	"github.com/highlander-io/highlander/test/history"
 )
 
 // waitReplayStatus waits until the status of a destination, with its replay and held samples, fulfils a condition.
-func waitReplayStatus(r *harness.Rig, name, what string, is func(server.DestinationStatus) bool) (found server.DestinationStatus) {
+func waitReplayStatus(r *harness.Rig, name, what string, is func(api.DestinationStatus) bool) (found api.DestinationStatus) {
 	r.T.Helper()
 	expect.Eventually(r.T, name+" "+what, func() error {
-		var doc server.Document
+		var doc api.Document
 		text, err := harness.Get(r.Running()[0].URL("/api/v1/status"))
 		if err := errors.Join(err, json.Unmarshal([]byte(text), &doc)); err != nil {
 			return err
@@ -81,7 +81,7 @@ func refuseOutage(t *testing.T, nodes int) (*harness.Rig, *harness.Prometheus) {
 	r.Nodes[0].Must("destination", "resume", "lts")
 	r.WaitDrained("lts")
 
-	d := waitReplayStatus(r, "lts", "to have held samples", func(d server.DestinationStatus) bool { return d.Held != nil })
+	d := waitReplayStatus(r, "lts", "to have held samples", func(d api.DestinationStatus) bool { return d.Held != nil })
 	expect.Equal(t, "held samples", d.Held.Samples, d.Samples.Dropped["too_old"])
 	if stored := countOutage(t, p); d.Held.Samples < outageSamples/2 || stored > outageSamples/2 {
 		t.Fatalf("%d of %d samples are held, and %d stored; want about two hours refused", d.Held.Samples, outageSamples, stored)
@@ -138,7 +138,7 @@ func TestReplayDeliversWhatWasTooOld(t *testing.T) {
 	expect.Equal(t, "samples at the storage", countOutage(t, p), outageSamples)
 	r.WaitCounters()
 	waitTooOldProblem(r, "")
-	d := waitReplayStatus(r, "lts", "to hold nothing", func(d server.DestinationStatus) bool { return d.Held == nil })
+	d := waitReplayStatus(r, "lts", "to hold nothing", func(d api.DestinationStatus) bool { return d.Held == nil })
 	expect.Equal(t, "accepted, without replays", d.Samples.Accepted-d.Samples.Replayed, outageSamples+50*500)
 }
 
@@ -166,7 +166,7 @@ func TestReplaySurvivesItsLeader(t *testing.T) {
 	if stored := countOutage(t, p); stored == outageSamples {
 		t.Log("the replay had ended before its leader was killed")
 	}
-	d := waitReplayStatus(r, "lts", "to end its replay", func(d server.DestinationStatus) bool {
+	d := waitReplayStatus(r, "lts", "to end its replay", func(d api.DestinationStatus) bool {
 		return d.Replay != nil && !d.Replay.Running
 	})
 	expect.Equal(t, "samples at the storage", countOutage(t, p), outageSamples)
@@ -191,7 +191,7 @@ func TestRetentionCausesNo503(t *testing.T) {
 	second.Down()
 	r.Nodes[0].Must("destination", "replay", "second", "--detach")
 	noise.Burst(140) // a backlog of two thirds of the log
-	d := waitReplayStatus(r, "second", "to end its replay", func(d server.DestinationStatus) bool { return !d.Replay.Running })
+	d := waitReplayStatus(r, "second", "to end its replay", func(d api.DestinationStatus) bool { return !d.Replay.Running })
 	expect.Equal(t, "dropped by the replay", d.Samples.Dropped["replay_no_room"], d.Replay.Samples)
 	expect.Equal(t, "rejected writes", noise.Failed.Load(), 0)
 	second.Up()
@@ -224,7 +224,7 @@ func TestNewDestinationGetsHistory(t *testing.T) {
 	}
 	n.Must("destination", "replay", "second", "--cancel")
 	n.Must("destination", "replay", "second", "--detach")
-	waitReplayStatus(r, "second", "to say why it waits", func(d server.DestinationStatus) bool { return d.Replay.Error != "" })
+	waitReplayStatus(r, "second", "to say why it waits", func(d api.DestinationStatus) bool { return d.Replay.Error != "" })
 	expect.Equal(t, "problem", r.Status().Problem("destination_behind").Text, "")
 	second.Up()
 	r.WaitDrained("second")

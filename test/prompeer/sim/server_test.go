@@ -18,7 +18,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/highlander-io/highlander/fsm"
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
 

@@ -15,10 +15,10 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
 
-	hlserver "github.com/highlander-io/highlander/cmd/server"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/fsm"
-	"github.com/highlander-io/highlander/fsm/wire"
+	"github.com/highlander-io/highlander/internal/wire"
+	hlserver "github.com/highlander-io/highlander/server"
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/pipes"
 )

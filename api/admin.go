@@ -1,0 +1,108 @@
+package api
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"github.com/highlander-io/highlander/internal/wire"
+)
+
+// AdminSocket returns the path of the admin socket of the node whose data directory is dir.
+func AdminSocket(dir string) string { return filepath.Join(dir, "admin.sock") }
+
+// UnattendedHeader marks the requests of a verify or refill that the leader has started itself.
+const UnattendedHeader = "X-Highlander-Unattended"
+
+// Kinds of errors of admin commands. Package admin maps them to HTTP statuses.
+var (
+	ErrBadInput    = errors.New("bad input")
+	ErrUnavailable = errors.New("not possible at the moment")
+	ErrNoLeader    = fmt.Errorf("%w: the cluster has no leader; `highlander cluster status` shows which nodes are reachable", ErrUnavailable)
+)
+
+// ClusterChange has the arguments of a command about the nodes: Address for join, Node for remove and transfer-leadership, none for leave.
+type ClusterChange struct {
+	Address string `json:"address,omitempty"` // address of another node's cluster port
+	Node    string `json:"node,omitempty"`    // name or UUID of the node
+	Force   bool   `json:"force,omitempty"`   // remove the node although it still answers
+}
+
+// StopResult is the result of ok-to-stop for a node that may be stopped.
+type StopResult struct {
+	ClusterChange
+	IsLogFull bool `json:"log_full,omitempty"` // writes are rejected with or without the node
+	// Witnesses names the witnesses whose disks limit the new backlog while the node is stopped.
+	Witnesses []string `json:"witnesses,omitempty"`
+}
+
+// JoinResult is the result of a join.
+type JoinResult struct {
+	WasMember bool `json:"was_member,omitempty"` // the node already belonged to that cluster
+}
+
+// SourceChange has the arguments of a command about a group or one of its sources.
+type SourceChange struct {
+	Op     string `json:"op"` // pin, unpin, promote, weight or forget
+	Tenant string `json:"tenant"`
+	Group  string `json:"group"`
+	Source string `json:"source"`
+	Path   string `json:"path,omitempty"` // only for forget: this path of the source, and not all of it
+	Weight uint64 `json:"weight"`
+}
+
+// SourceResult is the result of a command about a group or one of its sources.
+type SourceResult struct {
+	Warning string `json:"warning,omitempty"` // the command was carried out, and may do harm
+}
+
+// DestinationChange has the arguments of a command about a destination.
+type DestinationChange struct {
+	Op   string `json:"op"` // pause, resume, skip or forget
+	Name string `json:"name"`
+	To   uint64 `json:"to,omitempty"` // index of the last entry to skip; 0: the whole backlog
+}
+
+// LetterSelection says which dead letters a command is about. An empty field matches all dead letters.
+type LetterSelection struct {
+	ID          string `json:"id,omitempty"`
+	Destination string `json:"destination,omitempty"`
+	Reason      string `json:"reason,omitempty"` // a part of the destination's answer; upper and lower case do not matter
+}
+
+// Matches reports whether the selection includes a dead letter.
+func (l LetterSelection) Matches(id, destination, answer string) bool {
+	return (l.ID == "" || l.ID == id) && (l.Destination == "" || l.Destination == destination) &&
+		strings.Contains(strings.ToLower(answer), strings.ToLower(l.Reason))
+}
+
+// LetterChange has the arguments of a command about dead letters.
+type LetterChange struct {
+	Op string `json:"op"` // retry or purge
+	LetterSelection
+}
+
+// LetterBody has the samples of a dead letter as they were refused, for `dead-letter export`.
+type LetterBody struct {
+	Protocol wire.Protocol `json:"protocol"`
+	Body     []byte        `json:"body"` // a remote-write body, as a snappy block
+}
+
+// LetterDecodedMax limits the decoded size of a dead letter. Real dead letters are much smaller.
+const LetterDecodedMax = 64 << 20
+
+// Effect counts the samples and dead letters that an admin command has dropped or is sending again.
+type Effect struct {
+	Samples uint64 `json:"samples"`
+	Letters int    `json:"dead_letters,omitempty"`
+}
+
+// ConfigInForce is the configuration that a node runs with, for `highlander config show`.
+type ConfigInForce struct {
+	File    string   `json:"file"`               // path of the file; empty if the node runs without one
+	YAML    string   `json:"yaml"`               // the configuration without secrets
+	ByFlags []string `json:"by_flags,omitempty"` // names of the destinations from --remote-write.url
+	// ExpandsEnv is true if the node replaces ${NAME} in its file by environment variables.
+	ExpandsEnv bool `json:"expands_env,omitempty"`
+}

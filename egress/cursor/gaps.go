@@ -1,0 +1,248 @@
+package cursor
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/egress/backlog"
+	"github.com/highlander-io/highlander/egress/client"
+	"github.com/highlander-io/highlander/egress/payload"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+const (
+	outOfOrder = string(client.OutOfOrder)
+	// backlogAge is how long a batch must have waited to count as an outdated backlog. If a younger batch is refused as
+	// out of order, another sender writes the same series.
+	backlogAge = 10 * time.Second
+	// idleWait is how long an idle lane waits before it concludes that samples refused as out of order were not
+	// repeats. Repeats would end with the newest sample of each series, which a storage accepts again.
+	idleWait = 3 * time.Second
+	// busyWait replaces idleWait while the lane has other requests.
+	busyWait = 30 * time.Second
+	// intervalMax is the scrape interval that is assumed, as an upper bound, for a group whose interval is not known.
+	intervalMax = 2 * time.Minute
+	// separateGapsMax is the most groups for which one drop records separate gaps.
+	separateGapsMax = 256
+)
+
+// loss is an uninterrupted run of a group's batches that did not reach the destination.
+type loss struct {
+	fsm.Period
+	cause    string
+	isGap    bool // it affects more than a few series, and is not a repeat
+	isListed bool // the list of gaps covers its whole period
+	// uncommitted counts its out-of-order samples that are not in a cursor command yet.
+	uncommitted uint64
+	extendedAt  time.Time
+	series      *refusedSeries // nil unless the cause is outOfOrder
+}
+
+// lastDelivery holds the newest delivered sample time of a group, and the number of samples delivered in its latest
+// batches that overlap in time, which is about one scrape.
+type lastDelivery struct {
+	newest  int64
+	samples uint64
+}
+
+// gapFinder follows the outcomes of a lane's batches in log order, and finds the periods that are entirely missing from
+// the destination.
+type gapFinder struct {
+	raft      Raft
+	lane      backlog.Lane
+	delivered map[fsm.GroupID]lastDelivery
+	losses    map[fsm.GroupID]*loss
+	ended     []fsm.GapRecord     // gaps that are not committed yet
+	outdated  uint64              // the uncommitted out-of-order samples of those gaps
+	replayed  []fsm.GapRecord     // periods that a replay has delivered
+	replayRun map[fsm.GroupID]int // the entry of replayed that the group's next delivered batch extends
+}
+
+func newGapFinder(r Raft, lane backlog.Lane) *gapFinder {
+	return &gapFinder{
+		raft: r, lane: lane, delivered: map[fsm.GroupID]lastDelivery{},
+		losses: map[fsm.GroupID]*loss{}, replayRun: map[fsm.GroupID]int{},
+	}
+}
+
+// record returns a gap of the lane's destination, for one group and period. It does not store the gap.
+func (f *gapFinder) record(id fsm.GroupID, p fsm.Period, cause string) fsm.GapRecord {
+	return fsm.GapRecord{Group: &id, Destination: f.lane.Destination, Period: p, Cause: cause}
+}
+
+// observe updates the destination's gaps from the lane's next account. A replay closes the gaps that it delivers, a
+// refused late batch may open one, and any other lane looks for runs of lost batches.
+func (f *gapFinder) observe(a *payload.Account) {
+	if a.Backlog.Samples == 0 {
+		return
+	}
+	lost, cause := a.Lost()
+	switch f.lane.Purpose {
+	case backlog.Replay:
+		f.recordReplayed(a, cause == "" && a.Tally.Delivered > 0)
+	case backlog.Late:
+		f.listRefusedLate(a)
+	default:
+		f.followInOrder(a, lost, cause)
+	}
+}
+
+// end closes a group's current loss. If the loss is a gap, it is queued to be listed with the next commit.
+func (f *gapFinder) end(id fsm.GroupID) {
+	f.queueGap(id, f.losses[id])
+	delete(f.losses, id)
+}
+
+// queueGap queues a loss to be listed with the next commit, if it is a gap and has grown since it was last listed. Its
+// out-of-order samples that no cursor command has counted yet (l.uncommitted) are then added to f.outdated, so that the
+// log holds them for a replay. In any case they are no longer undecided.
+func (f *gapFinder) queueGap(id fsm.GroupID, l *loss) {
+	if l.isGap && !l.isListed {
+		f.ended = append(f.ended, f.record(id, l.Period, l.cause))
+		f.outdated += l.uncommitted
+		l.From = l.To // what an operator has acknowledged meanwhile is not listed again
+		l.isListed = true
+	}
+	l.uncommitted = 0
+}
+
+// listRefusedLate queues a gap for the destination if it has refused a late batch that was meant to close a gap of its
+// group. The group's gap counts as closed once the batch is in the log, but this destination is still missing the
+// period. g.Taken > 0 identifies the group's gaps for which late batches have entered the log.
+func (f *gapFinder) listRefusedLate(a *payload.Account) {
+	lost, cause := a.LostOfLate()
+	if cause == "" {
+		return
+	}
+	for _, g := range f.raft.State.GapsOf(a.Group) {
+		if g.Taken > 0 && g.Reaches(lost) && !isAdjacentToOpenGap(lost, &g) {
+			f.ended = append(f.ended, f.record(a.Group, extendToEdges(lost, &g), cause))
+		}
+	}
+}
+
+// extendToEdges extends the period of late samples to each edge of the gap that is at most two scrape intervals away.
+// Series stop and resume at different times, so the first late scrape may lie that far inside the gap. The destination
+// has no samples in between either.
+func extendToEdges(samples fsm.Period, g *fsm.GapRecord) fsm.Period {
+	margin := 2 * g.Interval
+	if samples.From-g.From <= margin {
+		samples.From = min(samples.From, g.From)
+	}
+	if g.To-samples.To <= margin {
+		samples.To = max(samples.To, g.To)
+	}
+	return samples
+}
+
+// isAdjacentToOpenGap reports whether some late samples lie within one scrape interval of an edge of the group's gap g,
+// while all of g is still listed as missing. Their refusal then needs no separate gap for the destination, because g
+// already shows the period. After both servers have restarted, the standby often has just one such scrape.
+func isAdjacentToOpenGap(samples fsm.Period, g *fsm.GapRecord) bool {
+	isAtEdge := samples.To < g.From+g.Interval || samples.From > g.To-g.Interval
+	return isAtEdge && slices.Contains(g.Missing, g.Period)
+}
+
+// recordReplayed collects the periods that a replay has delivered. A batch that is refused again ends such a period, so
+// that its part of the gap stays open.
+func (f *gapFinder) recordReplayed(a *payload.Account, isDelivered bool) {
+	i, continuesRun := f.replayRun[a.Group]
+	switch {
+	case !isDelivered:
+		delete(f.replayRun, a.Group)
+	case continuesRun:
+		p := &f.replayed[i].Period
+		*p = fsm.Period{From: min(p.From, a.Period.From), To: max(p.To, a.Period.To)}
+	default:
+		f.replayRun[a.Group] = len(f.replayed)
+		stored := f.record(a.Group, a.Period, "")
+		stored.ClosedBy = fsm.ClosedByReplay
+		f.replayed = append(f.replayed, stored)
+	}
+}
+
+// isUndecided reports whether samples that were refused as out of order, and that no cursor command has counted yet,
+// may be either harmless repeats or an outdated backlog. The cursor waits until that is decided.
+func (l *loss) isUndecided() bool { return !l.isGap && l.uncommitted > 0 }
+
+// declareOutdated turns losses into gaps if their samples were refused as out of order, may still be harmless repeats,
+// and have waited for the given time since the last refusal. Had they been repeats, their series would have been
+// accepted again by then, so they count as an outdated backlog.
+func (f *gapFinder) declareOutdated(after time.Duration) {
+	for _, l := range f.losses {
+		if l.isUndecided() && time.Since(l.extendedAt) >= after {
+			l.isGap = true
+		}
+	}
+}
+
+// awaitsEvidence reports whether any samples that were refused as out of order may still turn out to be either repeats
+// or an outdated backlog. The cursor should then wait, because the log cannot hold samples for a replay once the cursor
+// has passed them.
+func (f *gapFinder) awaitsEvidence() bool {
+	for _, l := range f.losses {
+		if l.isUndecided() {
+			return true
+		}
+	}
+	return false
+}
+
+// isRefusedAsOutOfOrder reports whether every account of a step had samples refused as out of order, and none
+// delivered. Sending such a step again cannot duplicate anything.
+func isRefusedAsOutOfOrder(st *Step) bool {
+	return len(st.Accounts) > 0 && !slices.ContainsFunc(st.Accounts, func(a *payload.Account) bool {
+		return a.IsLeft() || a.Tally.Delivered > 0 || a.Tally.Dropped[outOfOrder] == 0
+	})
+}
+
+// commit writes the changes to the list of gaps. In tally, which goes into the next cursor command, it reclassifies the
+// samples of an outdated backlog as fsm.DroppedOutdated, so that the log holds them for a replay.
+func (f *gapFinder) commit(ctx context.Context, tally *payload.Tally) error {
+	for id, l := range f.losses {
+		f.queueGap(id, l)
+	}
+	if f.outdated > 0 {
+		tally.Drop(fsm.DroppedOutdated, f.outdated)
+		tally.Dropped[outOfOrder] -= f.outdated
+		if tally.Dropped[outOfOrder] == 0 {
+			delete(tally.Dropped, outOfOrder)
+		}
+	}
+	ended, replayed := f.ended, f.replayed
+	f.ended = nil
+	f.replayed = nil
+	f.outdated = 0
+	clear(f.replayRun)
+	if len(replayed) > 0 && f.hasOpenGap() {
+		return f.raft.commitGaps(ctx, fsm.OpClose, replayed)
+	}
+	return f.raft.commitGaps(ctx, fsm.OpAdd, ended)
+}
+
+// hasOpenGap reports whether the destination has a gap that a replay could close. Without one, the replayed periods are
+// not worth a log entry.
+func (f *gapFinder) hasOpenGap() bool {
+	gaps, _ := f.raft.State.Gaps()
+	return slices.ContainsFunc(gaps, func(g fsm.GapRecord) bool { return g.Destination == f.lane.Destination && !g.IsClosed() })
+}
+
+// commitGaps adds or closes gaps. Call it before the cursor command, so that no loss goes unlisted if the leader dies
+// between the two.
+func (r Raft) commitGaps(ctx context.Context, op string, gaps []fsm.GapRecord) error {
+	if len(gaps) == 0 {
+		return nil
+	}
+	now := r.Now().UnixMilli()
+	for i := range gaps {
+		gaps[i].Found = now
+	}
+	for some := range slices.Chunk(gaps, fsm.GapsPerCommand) {
+		if err := r.Commit(ctx, &fsm.GapOp{Op: op, Gaps: some, Time: now}); err != nil {
+			return fmt.Errorf("write the gaps of %q: %w", gaps[0].Destination, err)
+		}
+	}
+	return nil
+}

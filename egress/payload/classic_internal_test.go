@@ -1,0 +1,170 @@
+package payload
+
+import (
+	"fmt"
+	"math"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/prompb"
+
+	"github.com/highlander-io/highlander/internal/wire"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+func customBuckets(at int64, bounds int) prompb.Histogram {
+	h := &histogram.Histogram{
+		Schema: histogram.CustomBucketsSchema, Count: uint64(3 * (bounds + 1)), Sum: 9,
+		PositiveSpans: []histogram.Span{{Length: uint32(bounds + 1)}}, PositiveBuckets: make([]int64, bounds+1),
+	}
+	h.PositiveBuckets[0] = 3
+	for i := range bounds {
+		h.CustomValues = append(h.CustomValues, float64(i)/4)
+	}
+	return prompb.FromIntHistogram(at, h)
+}
+
+func histogramSeries(set labels.Labels, list ...prompb.Histogram) prompb.TimeSeries {
+	return prompb.TimeSeries{Labels: prompb.FromLabels(set, nil), Histograms: list}
+}
+
+func marshal(list ...prompb.TimeSeries) []byte {
+	return expect.Value((&prompb.WriteRequest{Timeseries: list}).Marshal())
+}
+
+// classicPiece prepares a body as the planner does. It returns false for a body that the log cannot have.
+func classicPiece(raw []byte) (Piece, bool) {
+	body := wire.Request{}
+	if body.Scan(raw, wire.V1, wire.Labels{}) != nil || body.Rewrite || len(sendableSeries(&body)) < len(body.Series) {
+		return Piece{}, false
+	}
+	f, p := Filter{Protocol: wire.V1}, Piece{Account: &Account{}}
+	p.Part = wire.Part{Body: wire.Compress(nil, raw), Counts: body.Counts}
+	if l := f.layouts.findFor(p.Account.Group, &body); l != nil {
+		l.record(&body, 1)
+	}
+	f.PrepareClassic(&p, wire.V1)
+	return p, true
+}
+
+// FuzzClassicSeries compares the conversion with that of Prometheus, and with the size and the hashes that were planned.
+func FuzzClassicSeries(f *testing.F) {
+	float := customBuckets(3, 2)
+	float = prompb.FromFloatHistogram(3, float.ToFloatHistogram())
+	ended := histogramSeries(labels.FromStrings("__name__", "h", "Z", "z", "job", "j", "pod", "p"), customBuckets(1, 3))
+	ended.Samples = []prompb.Sample{{Timestamp: 2, Value: staleMarker}}
+	ended.Exemplars = []prompb.Exemplar{{Value: 0.3, Timestamp: 1}}
+	f.Add(marshal(ended))
+	f.Add(marshal(histogramSeries(labels.FromStrings("__name__", "h", "le", "own"), customBuckets(1, 0), float)))
+	f.Add(marshal(
+		prompb.TimeSeries{Labels: ended.Labels[1:2], Samples: []prompb.Sample{{Timestamp: 1, Value: 1}}},
+		histogramSeries(labels.FromStrings("__name__", "g"), customBuckets(-1, 1), prompb.Histogram{Timestamp: 2}),
+	))
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		p, isValid := classicPiece(raw)
+		if !isValid || !p.classic.isConverted {
+			return
+		}
+		r := Request{Protocol: wire.V1, Pieces: []Piece{p}}
+		body, samples, err := r.Sent(nil)
+		expect.NoError(t, err, p.Account.Damage)
+		scanned, converted, err := Scan(body, wire.V1)
+		expect.NoError(t, err)
+		expect.Equal(t, "samples", samples, scanned.Counts.Samples())
+		expect.Equal(t, "planned samples", p.Size().Samples, samples)
+		expect.Equal(t, "is within the planned size", len(converted) <= p.Size().Decoded, true)
+		expect.Equal(t, "has invalid series or labels out of order", scanned.Rewrite, false)
+
+		var in, out prompb.WriteRequest
+		expect.NoError(t, in.Unmarshal(raw), out.Unmarshal(converted))
+		got, exemplars := map[string]bool{}, 0
+		for i, s := range out.Timeseries {
+			exemplars += len(s.Exemplars)
+			for _, one := range s.Samples {
+				got[describe(s.ToLabels(&labels.ScratchBuilder{}, nil), one.Timestamp, one.Value)] = true
+			}
+			expect.Equal(t, "has custom buckets", scanned.HasCustomBuckets(i), false)
+		}
+		expect.Equal(t, "exemplars", exemplars, int(p.Counts.Exemplars))
+		for _, s := range in.Timeseries {
+			for _, want := range convertedByPrometheus(t, &s) {
+				expect.Equal(t, want, got[want], true)
+			}
+		}
+	})
+}
+
+func describe(name labels.Labels, at int64, v float64) string {
+	return fmt.Sprint(name, " ", at, " ", math.Float64bits(v))
+}
+
+func convertedByPrometheus(t *testing.T, s *prompb.TimeSeries) (samples []string) {
+	name, builder := s.ToLabels(&labels.ScratchBuilder{}, nil), labels.NewBuilder(labels.EmptyLabels())
+	for _, h := range s.Histograms {
+		add := func(name labels.Labels, v float64) error {
+			samples = append(samples, describe(name, h.Timestamp, v))
+			return nil
+		}
+		switch {
+		case !histogram.IsCustomBucketsSchema(h.Schema):
+		case h.IsFloatHistogram():
+			expect.NoError(t, histogram.ConvertNHCBToClassic(h.ToFloatHistogram(), name, builder, add))
+		default:
+			expect.NoError(t, histogram.ConvertNHCBToClassic(h.ToIntHistogram(), name, builder, add))
+		}
+	}
+	return samples
+}
+
+// The hashes order a converted histogram against the same series in other requests.
+func TestPlannedHashesAreThoseOfTheSentSeries(t *testing.T) {
+	name := labels.FromStrings("__name__", "h", "job", "j", "pod", strings.Repeat("p", 200))
+	p, _ := classicPiece(marshal(histogramSeries(name, customBuckets(1, 3))))
+	body, _, err := (&Request{Protocol: wire.V1, Pieces: []Piece{p}}).Sent(nil)
+	expect.NoError(t, err)
+	sent := expect.Value((&Filter{}).NewDecoder().HashesOf(body, wire.V1))
+	expect.Equal(t, "series", len(sent), 6)
+	expect.Equal(t, "the hashes are equal", slices.Equal(p.Hashes, sent), true)
+}
+
+func TestClassicSeriesAreNeverInMemoryUncompressed(t *testing.T) {
+	expect.Slow(t) // `make race` omits it: the race detector adds allocations
+	var list []prompb.TimeSeries
+	for i := range 8 {
+		name := labels.FromStrings("__name__", fmt.Sprint("h", i), "long", strings.Repeat("x", 7000))
+		list = append(list, histogramSeries(name, customBuckets(1, 1000)))
+	}
+	raw := marshal(list...)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	p, _ := classicPiece(raw)
+	body, _, err := (&Request{Protocol: wire.V1, Pieces: []Piece{p}}).Sent(Receipt{})
+	runtime.ReadMemStats(&after)
+	expect.NoError(t, err)
+	if got, size := after.TotalAlloc-before.TotalAlloc, expect.Value(wire.DecodedLen(body)); got > uint64(size/4) {
+		t.Errorf("%d bytes were allocated for %d bytes of classic series", got, size)
+	}
+}
+
+func BenchmarkClassicSeries(b *testing.B) {
+	const histograms, bounds = 2000, 17
+	var list []prompb.TimeSeries
+	for i := range histograms {
+		list = append(list, histogramSeries(labels.FromStrings(
+			"__name__", "http_request_duration_seconds", "container", "app", "handler", fmt.Sprint("/api/", i%50),
+			"instance", fmt.Sprint("10.0.0.", i/50, ":8080"), "job", "api", "namespace", "shop", "pod", fmt.Sprint("api-", i/50),
+		), customBuckets(1, bounds)))
+	}
+	p, _ := classicPiece(marshal(list...))
+	for b.Loop() {
+		p.Hashes = p.Hashes[:0]
+		p.measureClassic(&p.Hashes)
+		_, _, err := (&Request{Protocol: wire.V1, Pieces: []Piece{p}}).Sent(Receipt{})
+		expect.NoError(b, err)
+	}
+	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*histograms*(bounds+3)), "ns/sample")
+}

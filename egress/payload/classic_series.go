@@ -1,0 +1,327 @@
+package payload
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
+	"github.com/zeebo/xxh3"
+
+	"github.com/highlander-io/highlander/internal/wire"
+)
+
+const (
+	// blockBytes is how much is converted before it is compressed. A request of classic series is about 20 times
+	// larger uncompressed, so it never exists in that form.
+	blockBytes = 256 << 10
+	// knownBucketsMax and pooledBytesMax bound what a converter keeps for the next piece.
+	knownBucketsMax, pooledBytesMax = 1 << 12, 8 << 20
+	// The most that a float sample, and the tag and length of a series, add to a 1.0 body.
+	sampleBytesMax, seriesBytesMax = 22, 6
+)
+
+// converter replaces histograms with custom buckets by classic series, as Prometheus' convert_nhcb_to_classic does. A
+// stale marker, a sample of another type and a change of bounds each end the classic series that are no longer
+// continued. What is not converted stays in a series with the native labels.
+type converter struct {
+	layouts *layouts
+	receipt Receipt
+
+	body       wire.Request
+	raw        []byte
+	buckets    map[uint64]*classicSeries // by the bits of their bound
+	count, sum classicSeries
+	native     classicSeries // what is not converted
+
+	// These are for one series of the body.
+	used   []*classicSeries
+	labels wire.ClassicLabels
+
+	labelList     []wire.Label
+	values        []float64
+	series, block []byte
+	compressed    []byte
+}
+
+// classicSeries collects one of the series that are sent for a series of the body.
+type classicSeries struct {
+	suffix, le string
+	isUsed     bool
+	samples    []sample
+	fields     []byte // encoded exemplars, and samples that are not converted
+	unchanged  uint64 // the number of samples in fields
+}
+
+type sample struct {
+	time  int64
+	value float64
+}
+
+var staleMarker = math.Float64frombits(value.StaleNaN)
+
+var converters = sync.Pool{New: func() any {
+	return &converter{
+		buckets: map[uint64]*classicSeries{}, count: classicSeries{suffix: "_count"}, sum: classicSeries{suffix: "_sum"},
+	}
+}}
+
+// newConverter returns a converter for a group's pieces. With a receipt, it leaves out what the destination has in the
+// other form.
+func newConverter(l *layouts, receipt Receipt) *converter {
+	c := converters.Get().(*converter)
+	c.layouts, c.receipt = l, receipt
+	return c
+}
+
+func (c *converter) release() {
+	c.layouts, c.receipt = nil, nil
+	if len(c.buckets) <= knownBucketsMax && cap(c.raw)+cap(c.block) <= pooledBytesMax {
+		converters.Put(c)
+	}
+}
+
+func (c *converter) read(body []byte) (err error) {
+	if c.raw, err = wire.Decompress(c.raw, body, decodedMax); err != nil {
+		return err
+	}
+	return scanBody(&c.body, c.raw, wire.V1)
+}
+
+// measure returns the size of a Snappy body after the conversion, without computing any value. It appends the hashes of
+// the classic series unless hashes is nil.
+func (c *converter) measure(body []byte, hashes *[]uint64) (size classicSize, _ error) {
+	if err := c.read(body); err != nil {
+		return size, err
+	}
+	size.decoded = len(c.raw)
+	for i := range c.body.Series {
+		h, isConverted := c.historyOf(i)
+		if !isConverted {
+			size.samples += c.body.Series[i].Counts.Samples()
+			continue
+		}
+		if err := c.expand(i, h, false); err != nil {
+			return size, err
+		}
+		size.isConverted = true
+		size.decoded -= c.body.Size(i)
+		for _, s := range c.used {
+			c.series = c.labels.Append(c.series[:0], s.suffix, s.le)
+			size.decoded += seriesBytesMax + len(c.series) + len(s.fields) + sampleBytesMax*len(s.samples)
+			size.samples += uint64(len(s.samples)) + s.unchanged
+			if hashes != nil {
+				*hashes = append(*hashes, xxh3.Hash(c.series))
+			}
+		}
+	}
+	return size, nil
+}
+
+// convert returns Snappy blocks that together are the converted body, and the number of samples in them.
+func (c *converter) convert(body []byte) (blocks [][]byte, samples uint64, _ error) {
+	if err := c.read(body); err != nil {
+		return nil, 0, err
+	}
+	c.block = c.block[:0]
+	flush := func(from int) {
+		if len(c.block) >= from {
+			c.compressed = wire.Compress(c.compressed, c.block)
+			blocks = append(blocks, slices.Clone(c.compressed))
+			c.block = c.block[:0]
+		}
+	}
+	unchangedUpTo := 0 // the series before it are not in c.block until a later one changes
+	for i := range c.body.Series {
+		h, isConverted := c.historyOf(i)
+		copies := c.receipt.add(c.layouts, &c.body, i, isConverted)
+		if !isConverted && !copies.mayExist {
+			samples += c.body.Series[i].Counts.Samples()
+			continue
+		}
+		for ; unchangedUpTo < i; unchangedUpTo++ {
+			c.block = c.body.AppendSeries(c.block, unchangedUpTo)
+		}
+		unchangedUpTo = i + 1
+		if !isConverted {
+			c.keepExcept(i, copies.of(convertedForm))
+		} else if err := c.expand(i, h, true); err != nil {
+			return nil, 0, fmt.Errorf("convert the custom buckets of %q: %w", c.body.MetricName(i), err)
+		}
+		for _, s := range c.used {
+			if copies.mayExist && s != &c.native {
+				isCopy := copies.of(classicHash(s.suffix, s.le))
+				s.samples = slices.DeleteFunc(s.samples, func(one sample) bool { return isCopy(one.time, value.IsStaleNaN(one.value)) })
+			}
+			samples += c.write(s)
+			flush(blockBytes)
+		}
+	}
+	if unchangedUpTo == 0 {
+		return [][]byte{body}, samples, nil
+	}
+	for ; unchangedUpTo < len(c.body.Series); unchangedUpTo++ {
+		c.block = c.body.AppendSeries(c.block, unchangedUpTo)
+	}
+	c.block = c.body.AppendOthers(c.block)
+	flush(1)
+	return blocks, samples, nil
+}
+
+// write appends a series to the block unless it is empty, and returns the number of its samples.
+func (c *converter) write(s *classicSeries) uint64 {
+	if len(s.samples)+len(s.fields) == 0 {
+		return 0
+	}
+	c.series = c.labels.Append(c.series[:0], s.suffix, s.le)
+	for _, one := range s.samples {
+		c.series = wire.AppendSampleV1(c.series, one.time, one.value)
+	}
+	c.series = append(c.series, s.fields...)
+	c.block = wire.AppendSeriesV1(c.block, c.series)
+	return uint64(len(s.samples)) + s.unchanged
+}
+
+// historyOf returns the history of series i, and reports whether the series has or has had custom buckets.
+func (c *converter) historyOf(i int) (h history, isConverted bool) {
+	h = c.layouts.historyOf(&c.body, i)
+	return h, len(h.changes) > 0 || c.body.HasCustomBuckets(i)
+}
+
+// begin forgets the series that were collected, and starts on series i of the body.
+func (c *converter) begin(i int) {
+	for _, s := range c.used {
+		s.isUsed, s.samples, s.fields, s.unchanged = false, s.samples[:0], s.fields[:0], 0
+	}
+	c.used = c.used[:0]
+	c.labelList = c.body.Labels(i, c.labelList[:0])
+	c.labels.Reset(c.labelList)
+}
+
+// keepExcept collects series i as it is, without the samples that are copies.
+func (c *converter) keepExcept(i int, isCopy func(ms int64, isStale bool) bool) {
+	c.begin(i)
+	for l := range c.body.Layouts(i) {
+		if !isCopy(l.Time, l.IsStale) {
+			c.keep(l)
+		}
+	}
+	for e := range c.body.Exemplars(i) {
+		c.use(&c.native).fields = append(c.native.fields, e.Field...)
+	}
+}
+
+func (c *converter) keep(l wire.Layout) {
+	c.use(&c.native).fields = append(c.native.fields, l.Field...)
+	c.native.unchanged++
+}
+
+// expand collects the series that are sent for series i. Their values are right only if withValues is set.
+func (c *converter) expand(i int, h history, withValues bool) (err error) {
+	c.begin(i)
+	hasExemplars := c.body.Series[i].Counts.Exemplars > 0
+	var newest change // of the histograms in the series
+	for l := range c.body.Layouts(i) {
+		before := h.before(l.Time)
+		if !l.IsCustom {
+			if before.isClassic {
+				c.add(l.Time, before.bounds, nil)
+			}
+			if !before.isClassic || !l.IsStale {
+				c.keep(l)
+			}
+			continue
+		}
+		var values []float64
+		if withValues {
+			if c.values, err = c.body.ClassicValues(c.values); err != nil {
+				return err
+			}
+			values = c.values
+		}
+		c.add(l.Time, l.Bounds, values)
+		c.endOthers(l.Time, before.bounds, l.Bounds)
+		if hasExemplars && !l.IsStale {
+			newest = change{isClassic: true, bounds: slices.Clone(l.Bounds)}
+		}
+	}
+	if c.body.Series[i].Counts.Floats > 0 { // a marker that came as a float may lie between two histograms
+		for _, s := range c.used {
+			slices.SortStableFunc(s.samples, func(a, b sample) int { return cmp.Compare(a.time, b.time) })
+		}
+	}
+	for e := range c.body.Exemplars(i) {
+		s := c.placeOf(e, newest, h)
+		s.fields = append(s.fields, e.Field...)
+	}
+	return nil
+}
+
+// add gives a sample to each classic series of a histogram: a value of wire.Request.ClassicValues, or a stale marker if
+// values is nil.
+func (c *converter) add(ms int64, bounds, values []float64) {
+	n := 0
+	addNext := func(s *classicSeries) {
+		one := sample{ms, staleMarker}
+		if values != nil {
+			one.value = values[n]
+		}
+		s.samples = append(s.samples, one)
+		n++
+	}
+	for _, bound := range bounds {
+		addNext(c.bucket(bound))
+	}
+	addNext(c.bucket(math.Inf(1)))
+	addNext(c.use(&c.count))
+	addNext(c.use(&c.sum))
+}
+
+// endOthers ends the buckets that a histogram no longer has.
+func (c *converter) endOthers(ms int64, before, now []float64) {
+	if slices.Equal(before, now) {
+		return
+	}
+	for _, bound := range before {
+		if _, continues := slices.BinarySearch(now, bound); !continues {
+			s := c.bucket(bound)
+			s.samples = append(s.samples, sample{ms, staleMarker})
+		}
+	}
+}
+
+// placeOf returns the bucket that contains an exemplar's value. If the bounds are unknown, or the series has samples
+// that are not converted, it returns the native series.
+func (c *converter) placeOf(e wire.Exemplar, newest change, h history) *classicSeries {
+	for _, layout := range [...]change{newest, h.before(math.MaxInt64), h.before(e.Time + 1)} {
+		if !layout.isClassic || c.native.unchanged > 0 {
+			continue
+		}
+		if n := slices.IndexFunc(layout.bounds, func(b float64) bool { return e.Value <= b }); n >= 0 {
+			return c.bucket(layout.bounds[n])
+		}
+		return c.bucket(math.Inf(1))
+	}
+	return c.use(&c.native)
+}
+
+func (c *converter) bucket(bound float64) *classicSeries {
+	key := math.Float64bits(bound + 0) // -0 becomes 0, which has the same le
+	s := c.buckets[key]
+	if s == nil {
+		s = &classicSeries{suffix: "_bucket", le: labels.FormatOpenMetricsFloat(bound)}
+		c.buckets[key] = s
+	}
+	return c.use(s)
+}
+
+func (c *converter) use(s *classicSeries) *classicSeries {
+	if !s.isUsed {
+		s.isUsed = true
+		c.used = append(c.used, s)
+	}
+	return s
+}

@@ -1,0 +1,242 @@
+package payload
+
+import (
+	"encoding/binary"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/relabel"
+
+	"github.com/highlander-io/highlander/internal/wire"
+)
+
+// rememberedBytesMax bounds the memory for the results of all rules of one relabeller.
+const rememberedBytesMax = 1 << 20
+
+// relabeller applies write_relabel_configs with Prometheus' own code. Most rules look at one or two labels, whose values
+// many series share, so it remembers each rule's results. One goroutine at a time may use it.
+type relabeller struct {
+	rules []rule
+	// The first rules are filters if they only keep or drop series. They need no other labels than their inputs.
+	filters int
+	// anyLabel has all rules after the filters if one of them may change any label. Their results are not remembered.
+	// They share one builder, whose history decides which value wins if labelmap gives two labels the same name.
+	anyLabel   []*relabel.Config
+	remembered int // bytes
+
+	isDropped []bool
+	columns   [][]string
+	values    []string
+	key       []byte
+	scratch   labels.ScratchBuilder
+	builder   *labels.Builder
+	out       []wire.Label
+}
+
+// rule is a rule with the results that it has had.
+type rule struct {
+	*relabel.Config
+	inputs  []string          // the only labels that it reads or changes: its sources and its target
+	results map[string]result // by the values of inputs; for labeldrop and labelkeep by the name of a label
+	latest  []result          // for labeldrop and labelkeep, the results for the labels of the latest series
+}
+
+type result struct {
+	isKept bool
+	text   string // the new value of the target label; for labeldrop and labelkeep the name
+}
+
+// newRelabeller returns nil if there are no rules.
+func newRelabeller(configs []*relabel.Config) *relabeller {
+	if len(configs) == 0 {
+		return nil
+	}
+	r := &relabeller{scratch: labels.NewScratchBuilder(32), builder: labels.NewBuilder(labels.EmptyLabels())}
+	filters := []relabel.Action{relabel.Keep, relabel.Drop, relabel.KeepEqual, relabel.DropEqual}
+	for i, c := range configs {
+		if c.Action == relabel.LabelMap || strings.Contains(c.TargetLabel, "$") {
+			r.rules, r.anyLabel = r.rules[:r.filters], configs[r.filters:]
+			break
+		}
+		if r.filters == i && slices.Contains(filters, c.Action) {
+			r.filters++
+		}
+		var inputs []string
+		for _, name := range c.SourceLabels {
+			inputs = append(inputs, string(name))
+		}
+		if c.TargetLabel != "" && !slices.Contains(inputs, c.TargetLabel) {
+			inputs = append(inputs, c.TargetLabel)
+		}
+		r.rules = append(r.rules, rule{Config: c, inputs: inputs, results: map[string]result{}})
+	}
+	return r
+}
+
+// relabel is wire.Request.Relabel with the rules. valuesOf returns the value that each series has for a label.
+func (r *relabeller) relabel(dst []byte, body *wire.Request, valuesOf func(string) []string) ([]byte, uint64, error) {
+	r.isDropped = append(r.isDropped[:0], make([]bool, len(body.Series))...)
+	for i := range r.filters {
+		r.applyFilter(&r.rules[i], valuesOf)
+	}
+	if r.filters == len(r.rules) && r.anyLabel == nil {
+		return body.Relabel(dst, r.isDropped, nil)
+	}
+	return body.Relabel(dst, r.isDropped, r.applyRules)
+}
+
+// applyFilter marks the series that a rule drops in r.isDropped.
+func (r *relabeller) applyFilter(rule *rule, valuesOf func(string) []string) {
+	r.columns = r.columns[:0]
+	for _, name := range rule.inputs {
+		r.columns = append(r.columns, valuesOf(name))
+	}
+	for i, isDropped := range r.isDropped {
+		if isDropped {
+			continue
+		}
+		r.values = r.values[:0]
+		for _, column := range r.columns {
+			r.values = append(r.values, column[i])
+		}
+		r.isDropped[i] = !r.resultFor(rule, r.values).isKept
+	}
+}
+
+// applyRules applies the rules after the filters, and returns the new labels, valid until the next call. It changes in.
+// If it returns false, the series must be dropped: a rule says so, or no label is left.
+func (r *relabeller) applyRules(in []wire.Label) ([]wire.Label, bool) {
+	return r.applyFrom(r.filters, in)
+}
+
+func (r *relabeller) applyFrom(first int, in []wire.Label) ([]wire.Label, bool) {
+	for i := first; i < len(r.rules); i++ {
+		rule := &r.rules[i]
+		if rule.Action == relabel.LabelDrop || rule.Action == relabel.LabelKeep {
+			in = r.removeLabels(rule, in)
+			continue
+		}
+		r.values = r.values[:0]
+		for _, name := range rule.inputs {
+			r.values = append(r.values, valueOf(in, name))
+		}
+		result := r.resultFor(rule, r.values)
+		if !result.isKept {
+			return nil, false
+		}
+		in = setLabel(in, rule.TargetLabel, result.text)
+	}
+	if r.anyLabel != nil {
+		return r.applyToAllLabels(in)
+	}
+	in = slices.DeleteFunc(in, func(l wire.Label) bool { return l.Value == "" })
+	return in, len(in) > 0
+}
+
+// removeLabels applies a labeldrop or labelkeep rule. Most series have the same names as the series before.
+func (r *relabeller) removeLabels(rule *rule, in []wire.Label) []wire.Label {
+	kept := in[:0]
+	for i, l := range in {
+		if i == len(rule.latest) || rule.latest[i].text != l.Name {
+			rule.latest = append(rule.latest[:i], r.resultForName(rule, l.Name))
+		}
+		if rule.latest[i].isKept {
+			kept = append(kept, l)
+		}
+	}
+	return kept
+}
+
+func (r *relabeller) resultForName(rule *rule, name string) result {
+	known, ok := rule.results[name]
+	if !ok {
+		known = result{rule.Regex.MatchString(name) == (rule.Action == relabel.LabelKeep), strings.Clone(name)}
+		r.remember(rule, known.text, known)
+	}
+	return known
+}
+
+// resultFor applies any other rule to the values of its inputs.
+func (r *relabeller) resultFor(rule *rule, values []string) result {
+	if len(values) == 1 {
+		if known, ok := rule.results[values[0]]; ok {
+			return known
+		}
+	}
+	r.key = r.key[:0]
+	for i, value := range values {
+		if i < len(values)-1 {
+			r.key = binary.AppendUvarint(r.key, uint64(len(value)))
+		}
+		r.key = append(r.key, value...)
+	}
+	known, ok := rule.results[string(r.key)]
+	if !ok {
+		r.builder.Reset(labels.EmptyLabels())
+		for i, name := range rule.inputs {
+			r.builder.Set(name, values[i])
+		}
+		known.isKept = relabel.ProcessBuilder(r.builder, rule.Config)
+		known.text = strings.Clone(r.builder.Get(rule.TargetLabel)) // the body's memory is used again
+		r.remember(rule, string(r.key), known)
+	}
+	return known
+}
+
+func (r *relabeller) remember(rule *rule, key string, known result) {
+	const entryBytes = 80
+	if r.remembered += entryBytes + len(key) + len(known.text); r.remembered > rememberedBytesMax {
+		r.remembered = 0
+		for i := range r.rules {
+			r.rules[i].results = map[string]result{}
+		}
+	}
+	rule.results[key] = known
+}
+
+func valueOf(in []wire.Label, name string) string {
+	for i := range in {
+		if in[i].Name == name {
+			return in[i].Value
+		}
+	}
+	return ""
+}
+
+// setLabel sets the value of a label. Labels that were in order stay in order.
+func setLabel(in []wire.Label, name, value string) []wire.Label {
+	for i := range in {
+		if in[i].Name == name {
+			in[i].Value = value
+			return in
+		}
+	}
+	if value == "" {
+		return in
+	}
+	at := len(in)
+	for in = append(in, wire.Label{}); at > 0 && in[at-1].Name > name; at-- {
+		in[at] = in[at-1]
+	}
+	in[at] = wire.Label{Name: name, Value: value}
+	return in
+}
+
+// applyToAllLabels applies r.anyLabel to the labels of a series.
+func (r *relabeller) applyToAllLabels(in []wire.Label) ([]wire.Label, bool) {
+	r.scratch.Reset()
+	for _, l := range in {
+		r.scratch.Add(l.Name, l.Value)
+	}
+	r.scratch.Sort()
+	r.builder.Reset(r.scratch.Labels())
+	if !relabel.ProcessBuilder(r.builder, r.anyLabel...) {
+		return nil, false
+	}
+	r.out = r.out[:0]
+	r.builder.Labels().Range(func(l labels.Label) {
+		r.out = append(r.out, wire.Label{Name: l.Name, Value: l.Value})
+	})
+	return r.out, len(r.out) > 0
+}

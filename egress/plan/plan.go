@@ -1,0 +1,591 @@
+// Package plan reads the log and turns it into requests. It sends nothing itself.
+//
+// A stretch is the part of the log that is planned at once. A task is a planned request; it waits for the earlier tasks
+// that contain any of its series. A window is the part of a stretch that is regrouped by series, so that the labels of
+// a series are sent once for many samples. Batches that are not regrouped are called plain.
+//
+// # Terms
+//
+// See GLOSSARY.md for the shared terms. In this package:
+//
+//   - open: a task is open until its request has finished.
+//   - weight: about the bytes of memory that planned batches take.
+//   - lead: how far, in sample time, later requests may get ahead of a stretch that has not finished.
+//   - accepts repeats: only then may a request have several samples of a series, because its retry would be refused
+//     otherwise.
+//   - quick: a link is quick if it is faster than the node can regroup.
+//   - Share: the limits that the isolated lanes of a destination share once there are more than fsm.TenantsMax.
+//   - resumed window: one whose range and delivered series an earlier leader has recorded in the log.
+//   - behind: a destination is behind if much of the log is waiting for it.
+//   - place: to assign a piece to a task. A plan (type plan) collects the tasks of one stretch.
+//   - part: what a stretch has of one group (type groupPart).
+//   - deadline: batch_send_deadline, the time for which a stretch's first batch waits for more batches.
+//   - bookkeeping: log entries that are not batches, such as cursor commands.
+package plan
+
+import (
+	"context"
+	"errors"
+	"io"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/highlander-io/highlander/egress/backlog"
+	"github.com/highlander-io/highlander/egress/cursor"
+	"github.com/highlander-io/highlander/egress/flow"
+	"github.com/highlander-io/highlander/egress/payload"
+	"github.com/highlander-io/highlander/egress/probe"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+const (
+	// Linger is how long a stretch that is not full waits for more batches after its first one. That saves most
+	// requests, and delays samples less than a remote-write sender does. While requests are in flight, the stretch
+	// waits up to lingerBusy.
+	Linger     = 100 * time.Millisecond
+	lingerBusy = time.Second
+	// lookahead limits the bytes in planned requests, as a multiple of the bytes allowed in flight.
+	lookahead = 4
+	// A destination is behind if a batch has waited for behindTime and more than behindEntries entries follow it, or if
+	// 16 times as many follow it. After behindAfter full stretches in a row, it counts as persistently behind.
+	behindEntries, behindTime, behindAfter = 64, time.Second, 8
+	// A batch that has waited for outageAge follows an outage, so that its series have further samples in the log.
+	outageAge = 15 * time.Second
+	// Delivery has stalled if no task has ended for stallMin, and for stallFactor times the slowest recent request.
+	stallMin, stallFactor = 2 * time.Second, 4
+	// From this average size on, sending each batch in its own request is cheaper than decoding and joining them.
+	unreadBytesMin = 32 << 10
+	checkInterval  = 250 * time.Millisecond
+)
+
+// ErrCursorMoved says that the cursor was removed, or that a new one was made further on.
+var ErrCursorMoved = errors.New("the cursor has moved")
+
+// Deps are the parts that the planner uses.
+type Deps struct {
+	Log              backlog.Log
+	Lane             backlog.Lane
+	Filter           *payload.Filter
+	Pace             *flow.Pace
+	Health           *flow.Health
+	Repeats          *probe.Repeats
+	Lanes            *cursor.Lanes
+	Share            *Share
+	Budget           *Budget
+	Committer        *cursor.Committer
+	Now              func() time.Time
+	OutOfOrderWindow time.Duration // zero: not known
+	Deadline         time.Duration // how long the first batch of a stretch waits for more
+	FullBatch        uint64        // this many samples are sent before the deadline; zero: all wait
+	End              uint64        // the last index that the lane may deliver; zero: no limit
+	IsNewestFirst    bool          // the destination has newest_first
+	// HurryUntil is the time up to which no batch waits for the deadline.
+	HurryUntil time.Time
+	// IsSparing reports whether it pays to wait longer for fewer requests: each planned request is currently sent as
+	// two, or the operator has chosen zstd, which compresses large requests better.
+	IsSparing func() bool
+	// MayOvertake reports whether new samples can overtake a backlog. If so, no tenant needs its own cursor to get
+	// ahead.
+	MayOvertake func() bool
+	// MayReorder reports whether a request may be sent before earlier ones with the same series. It may be nil.
+	MayReorder func() bool
+	// LeadFor returns the most sample time that a stretch starting with first may span, or zero for no limit.
+	LeadFor func(first *backlog.Batch) time.Duration
+	// AwaitOvertaken waits until samples up to a time cannot make an overtaken one too old.
+	AwaitOvertaken func(ctx context.Context, newest int64) error
+	// AwaitEarlier waits until the other lanes have delivered the group's batches that precede a late batch in the log.
+	AwaitEarlier func(ctx context.Context, late *payload.Account) error
+	// AgeFloor returns the time up to which the destination refuses a group's samples as too old. It may be nil.
+	AgeFloor func(fsm.GroupID) int64
+	// Offer sends a request until each of its samples has an outcome, and returns how many were delivered. It runs in
+	// Tasks.
+	Offer func(context.Context, *payload.Request) (delivered uint64, err error)
+	Tasks *errgroup.Group
+}
+
+// planner stays a few seconds of sending ahead of the destination.
+type planner struct {
+	Deps
+	reader  *backlog.Reader
+	decoder *payload.Decoder
+	order   *order
+
+	unfinished atomic.Int64              // bytes of the tasks that have not ended
+	ended      chan struct{}             // gets a value when one ends; capacity 1
+	progressed atomic.Pointer[time.Time] // when a task last ended, or started while there was no other
+	newest     int64                     // the newest sample time so far
+	open       []openStretch
+	fullInRow  int
+	repeatZone repeatZone
+	// regroupAgain is the time before which nothing is regrouped.
+	regroupAgain time.Time
+	// windowBytes is the weight of the requests that the last stretch has regrouped.
+	windowBytes int
+}
+
+// openStretch is a stretch whose tasks may not all have ended.
+type openStretch struct {
+	until int64
+	tasks []*task
+}
+
+// repeatZone is the beginning of a session's backlog, which an earlier session may have delivered without moving the cursor.
+type repeatZone struct {
+	upTo  uint64 // the end of the log when the session began
+	bytes int64
+	begin int64
+}
+
+// covers reports whether an earlier session may have delivered b without moving the cursor, so that b may be a repeat.
+// That is possible for the batches that were in the log when this session began (z.upTo), as far as a session can get
+// ahead of its committed cursor in bytes and in sample time. It must be called for every batch, in log order.
+func (z *repeatZone) covers(b *backlog.Batch) bool {
+	if z.begin == math.MinInt64 {
+		z.begin = b.BelievedTime()
+	}
+	z.bytes += int64(len(b.Body))
+	if z.bytes > cursor.UncommittedMax || backlog.IsLater(b.BelievedTime(), z.begin, 2*stretchTimeMax) {
+		z.upTo = 0
+	}
+	return b.Index <= z.upTo
+}
+
+// Run plans the log stretch by stretch, starting after index at, until an error occurs or ctx is done. For each stretch
+// it waits until there is room for more requests, reads the batches, and starts their tasks in d.Tasks.
+func Run(ctx context.Context, d Deps, at uint64) error {
+	p := &planner{
+		Deps: d, reader: d.Log.Open(d.Lane, at), decoder: d.Filter.NewDecoder(), ended: make(chan struct{}, 1),
+		order:  &order{open: map[uint32]*task{}, groups: map[fsm.GroupID]*groupOrder{}, hasFailed: d.Health.HasFailed},
+		newest: math.MinInt64, repeatZone: repeatZone{upTo: d.Log.State.Applied(), begin: math.MinInt64},
+	}
+	defer p.reader.Close()
+	p.recordProgress()
+	for {
+		next := &stretch{
+			after: at, to: at, begin: math.MinInt64, until: math.MaxInt64, lead: 2 * stretchTimeMax, groups: map[fsm.GroupID]*groupPart{},
+		}
+		err := p.waitUntil(ctx, p.mayRead)
+		if err == nil {
+			err = p.readStretch(ctx, next)
+		}
+		if err == nil {
+			err = p.fillUntilNeeded(ctx, next)
+		}
+		if err == nil {
+			err = p.startStretch(ctx, next)
+		}
+		if err != nil {
+			return err
+		}
+		at = next.to
+	}
+}
+
+// mayPlanMore reports whether another stretch may be planned, given the bytes in unfinished tasks. These may be up to
+// lookahead times the bytes allowed in flight. To save memory when there are very many isolated lanes, a lane whose
+// samples are not being accepted plans nothing until its tasks have ended.
+func (p *planner) mayPlanMore(bytes int) bool {
+	if p.Share.isOversubscribed() && !p.Health.IsAccepting() {
+		return bytes == 0
+	}
+	return bytes <= p.Share.partOf(lookahead*p.Pace.BytesInFlight())
+}
+
+// mayRead reports whether the planner may start to read the next stretch from the log, given the bytes in unfinished
+// tasks. It may if there is room to plan more, and also while only the last window is being sent and the destination
+// accepts it. With a million series, reading the next window takes half a minute, during which the link would otherwise
+// be idle.
+func (p *planner) mayRead(bytes int) bool {
+	return p.mayPlanMore(bytes) || bytes <= p.windowBytes && p.Health.IsAccepting()
+}
+
+// isEarly reports whether it is too early to build the next window's requests. It is while the unfinished tasks, whose
+// size is bytes, still make up more than a quarter of the last window and are enough to keep the link busy.
+func (p *planner) isEarly(bytes int) bool {
+	return p.windowBytes > 0 && bytes > p.windowBytes/4 && !p.mayPlanMore(bytes)
+}
+
+// fillUntilNeeded keeps adding batches to a stretch that was read early, until the link is about to need it. The
+// stretch then has as many samples per series as if it had been read later, and the requests of two whole windows are
+// never in memory together.
+func (p *planner) fillUntilNeeded(ctx context.Context, next *stretch) error {
+	for p.isEarly(int(p.unfinished.Load())) {
+		if err := flow.Sleep(ctx, checkInterval); err != nil {
+			return err
+		}
+		if err := p.fillStretch(ctx, next); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// waitUntil waits until a condition holds for the bytes of the tasks that have not ended.
+func (p *planner) waitUntil(ctx context.Context, holds func(bytes int) bool) error {
+	for ctx.Err() == nil && !holds(int(p.unfinished.Load())) {
+		select {
+		case <-p.ended:
+		case <-time.After(checkInterval):
+		case <-ctx.Done():
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// readStretch fills a stretch until it is full or has waited long enough for more batches: until the deadline if there
+// is one (next.due), and otherwise for Linger, or up to lingerBusy while requests are unfinished. A busy destination
+// thus gets large requests, and an idle one gets short delays. IsSparing asks for the longer wait in any case. A window
+// without a deadline does not wait.
+func (p *planner) readStretch(ctx context.Context, next *stretch) error {
+	var lingered, overdue <-chan time.Time
+	for hasLingered := false; ; {
+		changed := p.Log.State.Changed()
+		if err := p.fillStretch(ctx, next); err != nil || next.isFull || next.window != nil && next.due == nil {
+			return err
+		}
+		switch {
+		case next.due != nil && (next.delaysRefill || p.FullBatch > 0 && next.samples >= p.FullBatch):
+			return nil
+		case next.due != nil:
+			overdue = next.due
+		case hasLingered && p.unfinished.Load() == 0:
+			return nil
+		case overdue == nil && next.isWorthSending():
+			overdue = time.After(lingerBusy)
+			if !p.IsSparing() {
+				lingered = time.After(Linger)
+			}
+		}
+		select {
+		case <-changed:
+		case <-p.ended:
+		case <-lingered:
+			hasLingered = true
+		case <-overdue:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// fillStretch adds entries of the log to a stretch, until the stretch is full or the cursor may go no further. It
+// returns ErrCursorMoved if the lane has ended, or its cursor is already past the stretch.
+func (p *planner) fillStretch(ctx context.Context, next *stretch) error {
+	at, limit, exists := p.Lane.Position(p.Log.State)
+	if !exists || at > next.to {
+		return ErrCursorMoved
+	}
+	if p.End > 0 {
+		limit = min(limit, p.End)
+	}
+	end := p.endAtRecordedWindow(next)
+	_, present := p.Filter.Clock.Present()
+	p.newest = min(p.newest, present+fsm.FutureMax.Milliseconds())
+	if len(next.accounts) == 0 {
+		// beginStretch may block, so it is called between two turns at reading the log.
+		first, err := p.readBatches(ctx, next, limit, end, present, true)
+		if err != nil || first == nil {
+			return err
+		}
+		if err := p.beginStretch(ctx, next, first, limit); err != nil {
+			return err
+		}
+	}
+	_, err := p.readBatches(ctx, next, limit, end, present, false)
+	return err
+}
+
+// readBatches adds entries to a stretch until it has read up to index limit, or the stretch is full. The stretch counts
+// as full when it reaches index end. With onlyFindsFirst, it stops at the first accepted batch and returns it without
+// consuming it.
+func (p *planner) readBatches(ctx context.Context, next *stretch, limit, end uint64, present int64, onlyFindsFirst bool,
+) (first *backlog.Batch, err error) {
+	done, err := p.Share.awaitTurn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	for !next.isFull && ctx.Err() == nil {
+		entry, err := p.reader.Next(limit)
+		if errors.Is(err, io.EOF) {
+			return nil, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		if onlyFindsFirst && entry.Kind == backlog.Accepted {
+			p.reader.Unread()
+			return entry, nil
+		}
+		entry.Time = min(entry.Time, present) // a clock that was ahead at the time must not make future samples trusted now
+		next.isFull = entry.Kind == backlog.Accepted && !p.tryAddBatch(next, entry)
+		if next.isFull {
+			p.reader.Unread()
+			return nil, nil
+		}
+		next.to, next.bookkeeping = entry.Index, next.bookkeeping+entry.Bookkeeping
+		next.delaysRefill = next.delaysRefill || entry.IsRefillFor(p.Lane.Destination)
+		if entry.Kind != backlog.Other {
+			next.entries++
+		}
+		next.isFull = next.to == end || next.hasTooManyEntries()
+	}
+	return nil, context.Cause(ctx)
+}
+
+// beginStretch sets the limits of a stretch from its first batch: due is the deadline, bytesMax the maximum weight, and
+// lead the sample time that it may cover. isBehind and isQuick later decide whether its batches are regrouped.
+//
+// If the destination is behind, it may first wait for earlier tasks, because batches that are planned too early cannot
+// be regrouped later. It waits while the destination accepts nothing, and while a test may soon show that it accepts
+// repeats (isLearning). In the second case the stretch is also kept small.
+func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlog.Batch, limit uint64) (err error) {
+	p.Lanes.Refresh(ctx)
+	age := p.Now().Sub(time.UnixMilli(first.Time)) // negative after a clock was set back
+	if left := p.Deadline - max(age, 0); left > 0 && time.Now().After(p.HurryUntil) {
+		next.due = time.After(left)
+	}
+	following, hasWaited := limit-first.Index, age.Abs() > behindTime
+	next.isBehind = following > 16*behindEntries || hasWaited && following > behindEntries || p.fullInRow > 0 && following > 2
+	next.isBehind = next.isBehind || p.isEarly(int(p.unfinished.Load()))
+	isOnlyOutage := !next.isBehind && p.isInOutage(age, following) && p.mayLeaveInLog(first.Group)
+	next.isBehind = next.isBehind || isOnlyOutage
+	isLearning := func() bool {
+		_, isOpen := p.Repeats.Span(first.Group.Tenant)
+		return next.isBehind && isOpen && !p.Pace.IsQuick()
+	}
+	if isLearning() {
+		p.Repeats.Want(first.Group.Tenant)
+	}
+	if next.isBehind {
+		err = p.waitUntil(ctx, func(bytes int) bool {
+			if isOnlyOutage && !p.mayLeaveInLog(first.Group) {
+				next.isBehind = false
+				return true
+			}
+			if isOnlyOutage && p.isStalled() {
+				return false
+			}
+			return bytes == 0 || p.Health.IsAccepting() && (bytes <= p.Pace.BytesInFlight()/2 || !isLearning())
+		})
+	}
+	next.bytesMax = int64(p.Share.partOf(min(p.Pace.BytesInFlight(), stretchBytesMax)))
+	next.isQuick = p.Pace.IsQuick()
+	if isLearning() {
+		next.bytesMax, next.lead = next.bytesMax/4, learningLead
+	}
+	if lead := p.LeadFor(first); lead > 0 {
+		next.lead = min(next.lead, lead)
+	}
+	return err
+}
+
+// isInOutage reports whether a batch belongs to the backlog of an outage, even one that is too short to fill many
+// entries.
+func (p *planner) isInOutage(age time.Duration, following uint64) bool {
+	isFailing := p.Health.IsFailing() && p.unfinished.Load() > unreadBytesMin
+	return isFailing || p.isStalled() || age > outageAge && following > 2
+}
+
+// mayLeaveInLog reports whether a group's backlog may stay in the log during a short outage, because what is planned is
+// never regrouped. It is planned as usual:
+//   - with several groups, or if the last failure has refused or limited one, because only requests show which groups it
+//     accepts, and a new one must not wait behind the others;
+//   - with newest_first, so that live samples overtake the backlog no later;
+//   - if histograms are converted, because more samples that the source sends in both forms would be sent twice.
+func (p *planner) mayLeaveInLog(id fsm.GroupID) bool {
+	isRefused := p.Health.Report().IsAboutTenant
+	return !isRefused && !p.Log.State.HasSeveralGroups() && !p.IsNewestFirst && !p.Filter.ConvertsHistogramsOf(id)
+}
+
+// isStalled reports whether requests of some size have been without a response for much longer than usual. A link that
+// drops all packets causes the first error only after a whole scrape or more.
+func (p *planner) isStalled() bool {
+	usual := p.Pace.Slowest() // zero before the first response, for which a slow storage may take any time
+	return usual > 0 && p.unfinished.Load() > unreadBytesMin && time.Since(*p.progressed.Load()) > max(stallMin, stallFactor*usual)
+}
+
+// startStretch waits until a stretch can no longer make earlier samples too old, and then builds and starts its tasks.
+// Before that, if the destination has been behind for several full stretches, a tenant that dominates the stretch gets
+// its own lane, so that it does not delay the other tenants.
+func (p *planner) startStretch(ctx context.Context, next *stretch) error {
+	p.fullInRow++
+	if !next.isFull || next.due != nil {
+		p.fullInRow = 0
+	}
+	if (p.fullInRow >= behindAfter || next.window != nil && p.fullInRow > 2) && !p.MayOvertake() && p.End == 0 {
+		if id, isFound := p.Lanes.DominantTenant(next.accounts); isFound {
+			// Let a failing group get its own cursor first. In its tenant's lane it would hold up the tenant's other
+			// groups.
+			if err := p.waitUntil(ctx, func(bytes int) bool { return bytes == 0 }); err != nil {
+				return err
+			}
+			p.Lanes.Separate(id, true)
+		}
+	}
+	if err := p.awaitTurn(ctx, next); err != nil {
+		return err
+	}
+	plan := p.order.begin(p.Pace.Limit())
+	if next.window != nil {
+		if err := p.placeWindow(ctx, next, plan); err != nil {
+			return err
+		}
+	}
+	p.windowBytes = plan.bytes
+	p.placePlain(next, plan)
+	if p.unfinished.Load() == 0 {
+		p.recordProgress()
+	}
+	p.unfinished.Add(int64(plan.bytes))
+	if err := p.Committer.Add(ctx, next.steps(plan.tasksOf)...); err != nil {
+		return err
+	}
+	p.open = append(p.open, openStretch{next.until, plan.tasks})
+	for _, t := range plan.tasks {
+		p.Tasks.Go(func() error { return p.runTask(ctx, t) })
+	}
+	return nil
+}
+
+// awaitTurn blocks until a stretch can be sent without making the storage refuse older samples that are still on their
+// way. It waits for each earlier stretch whose limit on newer sample times (until) is exceeded, and then for other
+// lanes: a late batch waits for its group's earlier batches, and the common lane for overtaken parts and lagging
+// isolated lanes.
+func (p *planner) awaitTurn(ctx context.Context, next *stretch) error {
+	p.open = slices.DeleteFunc(p.open, func(o openStretch) bool { return !slices.ContainsFunc(o.tasks, (*task).IsOpen) })
+	for _, o := range p.open {
+		if p.newest <= o.until {
+			continue
+		}
+		if err := awaitTasks(ctx, o.tasks); err != nil {
+			return err
+		}
+	}
+	if p.Lane.Purpose == backlog.Late {
+		for _, a := range next.accounts {
+			if err := p.AwaitEarlier(ctx, a); err != nil {
+				return err
+			}
+		}
+	}
+	if p.Lane.IsCommon() {
+		if err := p.AwaitOvertaken(ctx, p.newest); err != nil {
+			return err
+		}
+	}
+	if !backlog.IsLater(p.Now().UnixMilli(), next.begin, stretchTimeMax) { // live samples never wait for a lane
+		return nil
+	}
+	return p.Lanes.AwaitLaggingLanes(ctx, cursor.Advance{
+		Accounts: next.accounts, After: next.after, Begin: next.begin, Newest: p.newest,
+	})
+}
+
+// runTask waits for the tasks that t must follow, and then sends its request, unless one of them has failed. It
+// publishes the result by closing t.Done, and wakes the planner, which may now have room to plan more.
+func (p *planner) runTask(ctx context.Context, t *task) error {
+	if p.MayReorder != nil && p.MayReorder() {
+		t.after = nil
+	}
+	t.Err, t.after = awaitTasks(ctx, t.after), nil
+	request, delivered := t.begin(), uint64(0)
+	weight := t.size.Stored + batchWeightMin*len(request.Pieces)
+	samples := request.Counts().Samples()
+	if t.Err == nil {
+		delivered, t.Err = p.Offer(ctx, request)
+	}
+	t.IsDelivered = delivered == samples
+	close(t.Done)
+	p.recordProgress()
+	p.unfinished.Add(-int64(weight))
+	select {
+	case p.ended <- struct{}{}:
+	default:
+	}
+	return t.Err
+}
+
+func (p *planner) recordProgress() {
+	now := time.Now()
+	p.progressed.Store(&now)
+}
+
+// placePlain assigns the pieces that are not regrouped to tasks. While the destination keeps up, it rarely decodes
+// them. For each group, sharingOf decides whether its pieces may be joined in one request, wait for all earlier tasks
+// of the group, or wait only for the tasks with the same series. A piece with only metadata waits for nothing.
+func (p *planner) placePlain(next *stretch, plan *plan) {
+	shares := map[fsm.GroupID]sharing{}
+	for id, part := range next.groups {
+		shares[id] = p.sharingOf(id, part, next, plan)
+	}
+	for _, one := range next.plain {
+		id := one.Account.Group
+		var err error
+		if shares[id] == sharesItsSeries && one.Hashes == nil {
+			one.Hashes, err = p.decoder.HashesOf(one.Body, next.groups[id].protocol)
+		}
+		switch protocol := next.groups[id].protocol; {
+		case err != nil:
+			one.Account.DropUnsendable(one.Counts.Samples(), err)
+		case one.Counts.Samples() == 0 && one.Counts.Exemplars == 0:
+			plan.place(protocol, sharesNothing, one)
+		case shares[id] == sharesWithinRequest:
+			plan.join(protocol, next.groups[id].joinedSpan, one)
+		default:
+			plan.place(protocol, shares[id], one)
+		}
+	}
+}
+
+// sharingOf chooses how the requests with a group's plain batches are kept in order. Every choice is correct, so only
+// cost decides. sharesWithinRequest joins the batches in one request without decoding, over at most part.joinedSpan of
+// sample time; the destination must accept repeats. sharesWithAll sends them one after another without decoding, if
+// that causes no delay. sharesItsSeries decodes them, so that each waits only for tasks with the same series.
+//
+// allowed is the sample time that one request may span, and isOpen says that a test may still allow more than zero.
+func (p *planner) sharingOf(id fsm.GroupID, part *groupPart, next *stretch, plan *plan) sharing {
+	span, size, earlier := part.timeSpan(), part.size, plan.earlierTask(id)
+	allowed, isOpen := p.Repeats.Span(id.Tenant)
+	if earlier != nil {
+		more, isWaiting := earlier.waiting()
+		if isWaiting {
+			size = size.Plus(more)
+		}
+		if isWaiting && isOpen && !next.isQuick { // round trips are the limit, so it is worth finding out
+			allowed = stretchTimeMax
+		}
+	}
+	switch {
+	case part.batches == 0:
+	case allowed > 0 && (next.isQuick || !next.isFull && span <= allowed && size.Fits(plan.limit)):
+		part.joinedSpan = allowed
+		if p.Filter.AgeLimit > 0 { // what it drops leaves the log only with the rest of its task
+			part.joinedSpan = min(allowed, p.Filter.AgeLimit/10)
+		}
+		return sharesWithinRequest
+	case part.isDecoded, next.isFull, earlier != nil:
+	case p.isCheaperUndecoded(part):
+		return sharesWithAll
+	}
+	return sharesItsSeries
+}
+
+// isCheaperUndecoded reports whether sending a group's batches one after another is cheaper than decoding and joining
+// them.
+func (p *planner) isCheaperUndecoded(part *groupPart) bool {
+	if part.batches == 1 {
+		return true
+	}
+	// They must all be delivered before the next stretch is planned.
+	if slowest := p.Pace.Slowest(); slowest == 0 || slowest >= Linger/time.Duration(part.batches) {
+		return false
+	}
+	// Batches that span a second may be several scrapes, which need a request each anyway.
+	return part.timeSpan() >= time.Second || part.size.Stored >= part.batches*unreadBytesMin
+}

@@ -1,0 +1,135 @@
+package send
+
+import (
+	"context"
+	"slices"
+
+	"github.com/highlander-io/highlander/egress/client"
+	"github.com/highlander-io/highlander/egress/flow"
+	"github.com/highlander-io/highlander/egress/payload"
+	"github.com/highlander-io/highlander/egress/probe"
+	"github.com/highlander-io/highlander/egress/verdict"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// makeRepeatable returns the part whole if it is safe to retry, and otherwise divided into smaller requests. A request
+// with several samples of a series is safe only if the storage accepts repeats. Otherwise its retry is refused as out
+// of order, which can hide that one ingester has not stored its series. If that is not known yet, it first delivers one
+// series as a scout, and a repeat of that series' sample then decides.
+func (s *Sender) makeRepeatable(ctx context.Context, p *part) (payload.Division, error) {
+	r, span := p.request, min(p.request.Span(), probe.SpanMax)
+	if span == 0 || p.scout != nil {
+		return r.Whole(), nil
+	}
+	check := func() (isSafe, isScoutDue bool) {
+		c := r.Counts()
+		return s.Repeats.Check(r.Tenant, span, c.MinTime, c.MaxTime)
+	}
+	isSafe, isScoutDue := check()
+	if isScoutDue && !p.hadScout {
+		lock := s.scoutLock(r.Tenant)
+		select {
+		case lock <- struct{}{}:
+			defer func() { <-lock }()
+		case <-ctx.Done():
+			return payload.Division{}, context.Cause(ctx)
+		}
+		if _, isStillDue := check(); isStillDue {
+			if err := s.sendScout(ctx, p); err != nil {
+				return payload.Division{}, err
+			}
+		}
+		isSafe, _ = check()
+	}
+	if !isSafe {
+		if in := r.Inspect(); in.Shape.HasRepeats {
+			return in.ByAge(), nil
+		}
+	}
+	return r.Whole(), nil
+}
+
+// scoutLock returns the lock that lets a tenant have one scout at a time. Lanes do not share it: the scout of a group that
+// fails is retried for ever.
+func (s *Sender) scoutLock(tenant string) chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.scouting) > fsm.GroupsMax {
+		clear(s.scouting)
+	}
+	if s.scouting[tenant] == nil {
+		s.scouting[tenant] = make(chan struct{}, 1)
+	}
+	return s.scouting[tenant]
+}
+
+// sendScout takes the float series with the most samples out of a part, and delivers it.
+func (s *Sender) sendScout(ctx context.Context, p *part) error {
+	r, best := p.request, p.request.Inspect().Longest
+	p.hadScout = true
+	if best.Samples < 2 {
+		s.Repeats.RecordNoScout(r.Tenant)
+		return nil
+	}
+	if isTooOld, err := s.isScoutTooOld(ctx, r, best); isTooOld || err != nil {
+		return err
+	}
+	parts := r.Partition(2, func(c *payload.Contents) [][]payload.Series {
+		i := slices.IndexFunc(c.Series, func(s payload.Series) bool { return s.Hash == best.Hash })
+		if i < 0 {
+			return [][]payload.Series{c.Series}
+		}
+		return [][]payload.Series{slices.Concat(c.Series[:i], c.Series[i+1:]), c.Series[i : i+1]}
+	})
+	scout := *p
+	scout.request = parts[1]
+	scout.scout = &probe.Scout{Hash: best.Hash, Newest: best.Newest, Span: min(r.Span(), probe.SpanMax)}
+	r.Pieces = parts[0].Pieces
+	return s.deliver(ctx, &scout)
+}
+
+// isScoutTooOld sends the scout's first sample, and reports whether it is refused as too old. With a configured window,
+// a scout is needed only for samples outside it, which are often refused. Such a scout would show nothing, and would
+// cost a search in addition to the search of its request.
+func (s *Sender) isScoutTooOld(ctx context.Context, r *payload.Request, scout payload.Series) (bool, error) {
+	if s.Claim == nil {
+		return false, nil
+	}
+	for c := range r.Decode() {
+		if i := slices.IndexFunc(c.Series, func(s payload.Series) bool { return s.Hash == scout.Hash }); i >= 0 {
+			a, err := s.try(ctx, c.Single(c.Series[i], c.Series[i].Oldest))
+			return a.Outcome == client.Refused && a.Reason == client.TooOld, err
+		}
+	}
+	return false, nil
+}
+
+// repeatIfDue is called after each delivery. It lets Claim and Repeats pick delivered samples that they can send again
+// later, and if a test of repeats is due, sends that sample and records the response. A repeat that keeps failing
+// counts as refused. When needed, it also asks whether the destination is VictoriaMetrics or vmagent.
+func (s *Sender) repeatIfDue(ctx context.Context, delivered *part, a client.Answer) (err error) {
+	if s.Repeats.TakeProductQuery(a) {
+		if product, hasResponded := s.Client.AskProduct(ctx); hasResponded {
+			s.Repeats.RecordProduct(product, s.Client.AskStreamDedup(ctx))
+		}
+	}
+	s.Claim.RecordDelivered(delivered.request)
+	sample, age := s.Repeats.RecordDelivered(delivered.request, delivered.scout, a)
+	for n := 1; sample != nil && err == nil; n++ {
+		a, err = s.try(ctx, sample)
+		if err == nil && s.hasLeftWindow(ctx, sample, a) { // that says nothing about repeats
+			return nil
+		}
+		if err == nil && (!verdict.IsFailure(a) || n == verdict.FailuresUntilChange) {
+			s.Repeats.RecordRepeat(sample.Tenant, age, a)
+			return nil
+		}
+		if err == nil {
+			err = flow.Sleep(ctx, s.Limits.Backoff(2*n))
+		}
+	}
+	if ctx.Err() != nil { // the request is delivered all the same
+		return nil
+	}
+	return err
+}

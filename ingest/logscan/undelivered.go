@@ -1,0 +1,135 @@
+// This part of logscan finds the timestamps of the samples that this cluster has accepted, and may still deliver. A
+// remote site asks for them before it concludes that samples are missing from the storage.
+//
+// The result may cover too much, but never too little: a site that refills a waiting period stores it twice.
+
+package logscan
+
+import (
+	"context"
+	"math"
+	"slices"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/holes"
+)
+
+// UndeliveredState is the part of the replicated state that a Finder reads. *fsm.FSM implements it.
+type UndeliveredState interface {
+	Applied() uint64
+	NotAccepted(index uint64) bool
+	Destinations() []fsm.Destination
+	DeadLettersToRetry(destination string) []fsm.DeadLetter
+	Gaps() (gaps []fsm.GapRecord, since int64)
+}
+
+const (
+	// periodsMax bounds a result, which must fit into a response header.
+	periodsMax = 16
+	// timeMax is in the year 6429. Senders may write any timestamp, and callers add margins to the result.
+	timeMax = 1 << 47
+)
+
+// anyTime is the result if the timestamps are not known.
+var anyTime = fsm.Period{To: timeMax}
+
+// Undelivered searches the log. It is safe for concurrent use.
+type Undelivered struct {
+	state UndeliveredState
+	log   fsm.Log
+
+	turn   chan struct{} // one search runs at a time, and owns chunks
+	chunks map[uint64]chunk
+}
+
+// NewUndelivered returns a Finder. It reads nothing until the first call of Find.
+func NewUndelivered(state UndeliveredState, log fsm.Log) *Undelivered {
+	return &Undelivered{state: state, log: log, turn: make(chan struct{}, 1), chunks: map[uint64]chunk{}}
+}
+
+// Find returns periods, with inclusive ends, that enclose the undelivered samples of the wanted groups at all
+// destinations. If ctx is done first or the log cannot be read, the result covers all time. The next call then
+// continues the search.
+func (f *Undelivered) Find(ctx context.Context, isWanted func(fsm.GroupID) bool) []fsm.Period {
+	select {
+	case f.turn <- struct{}{}:
+		defer func() { <-f.turn }()
+	case <-ctx.Done():
+		return []fsm.Period{anyTime}
+	}
+	f.forgetTruncated()
+	var periods []fsm.Period
+	for _, d := range f.state.Destinations() {
+		letters := f.state.DeadLettersToRetry(d.Name)
+		if slices.ContainsFunc(letters, func(l fsm.DeadLetter) bool { return isWanted(l.Group) }) {
+			return []fsm.Period{anyTime}
+		}
+		for _, r := range slices.Concat(laneRanges(&d), f.heldRanges(&d)) {
+			found, err := f.summarize(ctx, r.after, min(r.last, f.state.Applied()))
+			if err != nil {
+				return []fsm.Period{anyTime}
+			}
+			for kind, p := range found {
+				if isWanted(kind.group) && r.carries(kind) {
+					periods = append(periods, p)
+				}
+			}
+		}
+	}
+	periods = holes.Join(periods, 0)
+	for distance := int64(1000); len(periods) > periodsMax; distance *= 2 {
+		periods = holes.Join(periods, distance)
+	}
+	return periods
+}
+
+// logRange is a range of log entries, of which a destination still needs the batches that carries accepts.
+type logRange struct {
+	after, last uint64
+	carries     func(batchKind) bool
+}
+
+// laneRanges returns the range that each of a destination's cursors still has to pass.
+func laneRanges(d *fsm.Destination) []logRange {
+	ranges := []logRange{{d.Cursor, math.MaxUint64, func(k batchKind) bool { return !k.isLate }}}
+	for key, lane := range d.Tenants {
+		r := logRange{lane.Cursor, d.Cursor, func(k batchKind) bool { return !k.isLate }}
+		switch last, isOvertaken := fsm.ParseOvertakenLane(key); {
+		case isOvertaken:
+			r.last = last
+		case key == fsm.ReplayLane:
+			r.last = d.Replay.To
+			r.carries = func(batchKind) bool { return true }
+		case key == fsm.LateLane:
+			r.last = math.MaxUint64
+			r.carries = func(k batchKind) bool { return k.isLate }
+		default:
+			r.carries = func(k batchKind) bool {
+				own, isApart := d.LaneOf(k.group)
+				return isApart && own == key && !k.isLate
+			}
+		}
+		ranges = append(ranges, r)
+	}
+	return ranges
+}
+
+// heldRanges returns the ranges with refused samples that an operator may still replay.
+//
+// If the storage refuses the backlog of site east, the held range also contains the delivered batches of site west,
+// which should not wait for a day. A hold names no group, but the destination's gaps do. Without a gap, as when only a
+// few series were refused, the hold counts for no group: one wrong clock would otherwise block every site.
+func (f *Undelivered) heldRanges(d *fsm.Destination) (ranges []logRange) {
+	if len(d.Holds) == 0 {
+		return nil
+	}
+	gaps, _ := f.state.Gaps()
+	gaps = slices.DeleteFunc(gaps, func(g fsm.GapRecord) bool { return g.Destination != d.Name || g.IsClosed() })
+	for _, hold := range d.Holds {
+		ranges = append(ranges, logRange{hold.From, hold.To, func(k batchKind) bool {
+			isOfGroup := func(g fsm.GapRecord) bool { return g.Group == nil || *g.Group == k.group }
+			return slices.ContainsFunc(gaps, isOfGroup)
+		}})
+	}
+	return ranges
+}

@@ -1,0 +1,66 @@
+// Package route determines the source of a request's series, whether the client may write them, and whether the source
+// is current. It passes the request to package merge, reports its observations to the tracker, and builds the answer.
+//
+//	request.go       Request, and the Answer to it
+//	admit.go         Admit: into the standby buffer, or into the log
+//	divide.go        sources that only labels name; a body with several sources becomes several requests
+//	permissions.go   who may write to which group; names.go says what a name may be
+//	tenant.go        commits the headers in which a tenant is named
+//	ignored.go       remembers the headers and URL parameters that were ignored
+//	observe.go       reads what the tracker wants to know from a decoded body
+//
+// # Terms
+//
+// See GLOSSARY.md for the shared terms. In this package:
+//
+//   - share: the series of one source, in a body that has several sources.
+//   - without a source: metadata or series that are accepted whichever source is current (NeverCurrent).
+//   - audit: the tracker's check that all paths of a server send the same samples.
+//   - scrape: the hash of a series and the time of one of its samples (tracker.Scrape), usually of `up`.
+//   - seen: the tracker's record of a request's source (Request.seen).
+package route
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/commit"
+	"github.com/highlander-io/highlander/ingest/elect"
+	"github.com/highlander-io/highlander/ingest/merge"
+	"github.com/highlander-io/highlander/ingest/tracker"
+)
+
+// State is the part of the replicated state that a Router reads.
+type State interface {
+	TenantState
+	Current(id fsm.GroupID) (source string, epoch uint64, ok bool)
+}
+
+// Deps are the parts of the node that a Router uses.
+type Deps struct {
+	State    State
+	Tracker  *tracker.Tracker
+	Elector  *elect.Elector
+	Merger   *merge.Merger
+	Log      *commit.Log
+	Counters *commit.Counters
+	// Confirm returns nil if a majority confirms that no other leader was elected before the call.
+	Confirm         func(context.Context) error
+	GroupGate       func(fsm.GroupID) error // returns an error while this group cannot write, but others can
+	Now             func() time.Time
+	StandbysDecoded prometheus.Counter
+}
+
+// Router does the work of this package, during one leadership.
+type Router struct {
+	deps    Deps
+	ignored recentlyIgnored
+}
+
+// New returns the Router for a node that was just elected.
+func New(d Deps) *Router {
+	return &Router{deps: d, ignored: recentlyIgnored{byName: map[string]Ignored{}}}
+}

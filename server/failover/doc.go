@@ -1,0 +1,13 @@
+// Package failover checks that the followers could deliver, and moves the leadership away from a node that cannot
+// accept or deliver samples while another node can.
+//
+// The leader learns who has access to the destinations from a survey: it asks all healthy nodes to send an empty write
+// at the same moment. Only differences between the nodes count, so an outage of the storage or of a shared link causes
+// neither a report nor a handover.
+//
+//	node.go      on every node: its credential files, its empty writes, and what it tells the other nodes
+//	survey.go    the results of a survey, and the rules that compare them
+//	leader.go    when the leader takes a survey, and what it does with the results
+//
+// server/DECISIONS.md has the reasons.
+package failover

@@ -1,0 +1,218 @@
+package failover
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/internal/periodic"
+	"github.com/highlander-io/highlander/server/admission"
+)
+
+const (
+	tickInterval = 5 * time.Second
+	// stalledAfter is how long a destination must have got nothing before the leader looks for a successor.
+	stalledAfter = time.Minute
+	// failingMin is for how much of that time its requests must have failed. A request that hangs fails only at its timeout.
+	failingMin = 30 * time.Second
+	// winsNeeded is the number of surveys in a row in which one follower must do better than the leader.
+	winsNeeded = 3
+
+	// The pauses between the starts of two surveys.
+	pauseToConfirm = 10 * time.Second // something has changed, or the last result needs confirmation
+	pauseIfDenied  = time.Minute
+	pauseIfHealthy = time.Hour
+
+	transferTimeout = 30 * time.Second
+)
+
+// leadership is what a leader remembers between its ticks.
+type leadership struct {
+	*Node
+	progress map[string]progress // by destination
+	// situation describes the nodes and destinations at the last survey. A change makes the next one due.
+	situation string
+	surveyed  time.Time
+	pause     time.Duration
+	suspects  []Fault        // the faults of the last survey, which the next one must confirm
+	wins      map[string]int // by follower
+	hadRoom   time.Time
+}
+
+// progress is when the delivery to a destination last advanced or had nothing to do, and when it last was not failing.
+type progress struct {
+	delivered    uint64
+	moved, wasUp time.Time
+}
+
+// RunOnLeader takes surveys, and hands the leadership over if necessary, until ctx is done.
+func (n *Node) RunOnLeader(ctx context.Context) error {
+	defer n.faults.Store(nil)
+	l := &leadership{Node: n, surveyed: time.Now(), hadRoom: time.Now()}
+	for range periodic.Ticks(ctx, tickInterval) {
+		members := n.deps.Cluster.Nodes()
+		i := slices.IndexFunc(members, func(m cluster.NodeStatus) bool { return m.Leader })
+		if i < 0 || len(members) == 1 {
+			n.faults.Store(nil)
+			continue
+		}
+		// If the successor turns out to be no better, the leadership must not circle quickly.
+		patience := time.Duration(1) << min(len(Handovers(members)), 6)
+		l.checkRoom(ctx, &members[i], members, patience)
+		l.checkDelivery(ctx, &members[i], members, patience)
+	}
+	return nil
+}
+
+// checkRoom hands over if this node's disk is unusable, and the other nodes can accept writes without it.
+func (l *leadership) checkRoom(ctx context.Context, self *cluster.NodeStatus, members []cluster.NodeStatus, patience time.Duration) {
+	if self.Health().HasRoom {
+		l.hadRoom = time.Now()
+		return
+	}
+	// A disk that has just become full may still free its spare files, so one tick is not enough.
+	if time.Since(l.hadRoom) > patience*tickInterval*3/2 && admission.SpareVoters(members) >= 0 {
+		l.handOver(ctx, self.Name, "", "its disk is full")
+	}
+}
+
+// checkDelivery takes a survey if one is due, and acts on its results.
+func (l *leadership) checkDelivery(ctx context.Context, self *cluster.NodeStatus, members []cluster.NodeStatus, patience time.Duration) {
+	statuses := slices.DeleteFunc(l.deps.Delivery.Status(), func(s egress.Status) bool {
+		return !s.Configured || s.State == egress.Paused
+	})
+	stalled, delivering := l.trackProgress(statuses, patience*stalledAfter)
+	followers := slices.DeleteFunc(slices.Clone(members), func(m cluster.NodeStatus) bool {
+		return m.Leader || !m.Health().IsGood() || reportOf(&m).Credentials == 0
+	})
+	if !l.isSurveyDue(followers, stalled) || ctx.Err() != nil {
+		return
+	}
+	s := l.takeSurvey(ctx, l.makeQuestion(statuses), followers)
+	if ctx.Err() != nil {
+		return
+	}
+	l.pause = pauseIfHealthy
+	if len(stalled) > 0 || s.leader.hasDenial() || len(s.faults()) > 0 || len(s.followers) < len(followers) {
+		l.pause = pauseIfDenied
+	}
+	l.recordFaults(s)
+	wins := l.wins
+	l.wins = map[string]int{}
+	for _, m := range followers {
+		gained := s.gainedBy(m.Name, stalled, delivering)
+		// The successor's relabelling rules and limits take effect, and might drop the backlog.
+		if gained == "" || m.Info.ConfigHash != self.Info.ConfigHash {
+			continue
+		}
+		l.pause = pauseToConfirm
+		l.wins[m.Name] = wins[m.Name] + 1
+		if l.wins[m.Name] >= winsNeeded {
+			l.wins = nil
+			l.handOver(ctx, self.Name, m.Name, fmt.Sprintf("it could not deliver to %s (%s)", gained, s.leader[gained].Error))
+			return
+		}
+	}
+}
+
+// trackProgress returns the destinations that are failing and have got nothing for the given time, and those that work.
+func (l *leadership) trackProgress(statuses []egress.Status, after time.Duration) (stalled, delivering []string) {
+	now, before := time.Now(), l.progress
+	l.progress = map[string]progress{}
+	for _, s := range statuses {
+		d, _ := l.deps.State.Destination(s.Name)
+		p, isKnown := before[s.Name]
+		if !isKnown || d.Delivered != p.delivered || s.State == egress.Up && d.Backlog.Entries == 0 {
+			p.delivered = d.Delivered
+			p.moved = now
+		}
+		if !isKnown || s.State == egress.Up {
+			p.wasUp = now
+		}
+		l.progress[s.Name] = p
+		if s.State == egress.Up {
+			delivering = append(delivering, s.Name)
+		} else if now.Sub(p.moved) >= after && now.Sub(p.wasUp) >= failingMin {
+			stalled = append(stalled, s.Name)
+		}
+	}
+	return stalled, delivering
+}
+
+// isSurveyDue reports whether to take a survey now, and if so, records its start.
+func (l *leadership) isSurveyDue(followers []cluster.NodeStatus, stalled []string) bool {
+	situation := fmt.Sprint(l.Report().Credentials, stalled, l.deps.State.HoldsBatches())
+	for i := range followers {
+		situation += fmt.Sprint(" ", followers[i].UUID, reportOf(&followers[i]).Credentials)
+	}
+	if situation != l.situation {
+		l.pause = pauseToConfirm
+	}
+	if time.Since(l.surveyed) < l.pause-tickInterval/2 {
+		return false
+	}
+	l.situation = situation
+	l.surveyed = time.Now()
+	return true
+}
+
+// makeQuestion chooses a tenant for each destination, because a storage may deny unknown ones. It takes the tenant
+// with the newest sample among those that the destination does not refuse.
+func (l *leadership) makeQuestion(statuses []egress.Status) question {
+	q, groups := question{Tenants: map[string]string{}}, l.deps.State.Groups()
+	for _, s := range statuses {
+		var tenant string
+		var newest int64
+		for i := range groups {
+			g := &groups[i]
+			isOfGroup := func(refused egress.RefusedTenant) bool { return refused.Tenant == g.ID.Tenant }
+			if g.NewestAccepted > newest && !slices.ContainsFunc(s.Tenants, isOfGroup) {
+				tenant = g.ID.Tenant
+				newest = g.NewestAccepted
+			}
+		}
+		q.Tenants[s.Name] = tenant
+	}
+	return q
+}
+
+// recordFaults publishes the faults that two surveys in a row have found. A published fault stays while the follower is
+// denied, even if the storage is now down for the leader too.
+func (l *leadership) recordFaults(s survey) {
+	type key struct{ node, destination string }
+	confirmed := map[key]Fault{}
+	for _, f := range l.faults.Load() {
+		if s.followers[f.Node][f.Destination].IsDenied {
+			confirmed[key{f.Node, f.Destination}] = f
+		}
+	}
+	found := s.faults()
+	for _, f := range found {
+		if slices.ContainsFunc(l.suspects, func(old Fault) bool { return old.Node == f.Node && old.Destination == f.Destination }) {
+			confirmed[key{f.Node, f.Destination}] = f
+		} else {
+			l.pause = pauseToConfirm
+		}
+	}
+	l.suspects = found
+	l.faults.Store(slices.Collect(maps.Values(confirmed)))
+}
+
+// handOver transfers the leadership to the named node, or to the best one if to is empty. It does not stop delivery
+// first, because that would last for the whole term if the transfer failed.
+func (l *leadership) handOver(ctx context.Context, self, to, reason string) {
+	l.deps.Logger.Warn("this node hands the leadership over", "to", to, "reason", reason)
+	transfer, cancel := context.WithTimeout(ctx, transferTimeout)
+	defer cancel()
+	// A transfer that succeeds cancels ctx.
+	if err := l.deps.Cluster.TransferLeadership(transfer, to); err != nil && ctx.Err() == nil {
+		l.deps.Logger.Warn("cannot hand the leadership over; this node tries again later", "err", err)
+		return
+	}
+	l.handovers.Store(append(l.Report().Handovers, api.Handover{At: l.deps.Now(), From: self, Reason: reason}))
+}

@@ -1,0 +1,126 @@
+package listener
+
+import (
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/highlander-io/highlander/internal/compact"
+)
+
+const (
+	// rejectionMemory is the time without a rejected request after which a Rejection is over. Sources may send only every two minutes.
+	rejectionMemory = 5 * time.Minute
+	// reasonBytesMax bounds the part of an answer that is kept.
+	reasonBytesMax = 300
+)
+
+// Rejection is a run of write requests that got the same status from 400 to 499. Prometheus does not send such requests again.
+type Rejection struct {
+	Status      int
+	Requests    int
+	Since, Last time.Time
+	Client      string // address of the last request, without the port
+	Reason      string // text of the last answer
+	// User and Group are what the last request claimed. User is empty unless the web configuration file has that user.
+	User, Group string
+	// IsRetried is set for a run whose senders keep the rejected samples, and send them again.
+	IsRetried bool
+}
+
+// Rejections remembers the write requests that a port has rejected. It sees all answers, also those to a wrong password or a wrong path.
+type Rejections struct {
+	Now func() time.Time
+
+	isUser func(name string) bool // set by Port.Serve
+
+	mu       sync.Mutex
+	byStatus map[runKey]Rejection
+}
+
+// runKey separates the senders that retry from those that lose samples, so that neither hides the other.
+type runKey struct {
+	status    int
+	isRetried bool
+}
+
+// List returns the rejections that are not over.
+func (r *Rejections) List() []Rejection {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.DeleteFunc(slices.Collect(maps.Values(r.byStatus)), r.isOver)
+}
+
+func (r *Rejections) isOver(run Rejection) bool { return r.Now().Sub(run.Last) >= rejectionMemory }
+
+// watchAnswers notes the write requests that next rejects. Browsers and port scanners do not count, because they encode no body.
+// Nor does zstd: vmagent tries it first, and then sends the same samples with Snappy.
+func (r *Rejections) watchAnswers(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+		if coding := request.Header.Get("Content-Encoding"); request.Method != http.MethodPost || coding == "" || coding == "zstd" {
+			next.ServeHTTP(w, request)
+			return
+		}
+		answer := &answerRecorder{ResponseWriter: w}
+		if next.ServeHTTP(answer, request); answer.isRejection() && !answer.isAboutCompact(request) {
+			r.noteAnswer(answer, request)
+		}
+	})
+}
+
+func (r *Rejections) noteAnswer(answer *answerRecorder, request *http.Request) {
+	key := runKey{answer.status, isRetried(request, answer.status)}
+	user, group := r.claimsOf(request)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	run := r.byStatus[key]
+	if r.isOver(run) {
+		run = Rejection{Status: answer.status, Since: r.Now(), IsRetried: key.isRetried}
+	}
+	run.Requests++
+	run.Last, run.Reason = r.Now(), strings.TrimSpace(strings.ToValidUTF8(string(answer.reason), ""))
+	run.Client = hostOf(request.RemoteAddr)
+	run.User = user
+	run.Group = group
+	if r.byStatus == nil {
+		r.byStatus = map[runKey]Rejection{}
+	}
+	r.byStatus[key] = run
+}
+
+// answerRecorder keeps the status of an answer, and the beginning of its text if it is a rejection.
+type answerRecorder struct {
+	http.ResponseWriter
+	status int
+	reason []byte
+}
+
+func (a *answerRecorder) isRejection() bool { return a.status >= 400 && a.status < 500 }
+
+// isAboutCompact reports whether only the compact encoding was rejected. The sender then sends the same samples again,
+// with their labels or with Snappy.
+func (a *answerRecorder) isAboutCompact(request *http.Request) bool {
+	switch a.status {
+	case http.StatusBadRequest, http.StatusPreconditionFailed, http.StatusUnsupportedMediaType:
+		return request.Header.Get("Content-Encoding") == compact.ContentEncoding && a.Header().Get(compact.Header) == ""
+	}
+	return false
+}
+
+func (a *answerRecorder) WriteHeader(status int) {
+	a.status = status
+	a.ResponseWriter.WriteHeader(status)
+}
+
+func (a *answerRecorder) Write(text []byte) (int, error) {
+	if a.isRejection() {
+		a.reason = append(a.reason, text[:min(len(text), reasonBytesMax-len(a.reason))]...)
+	}
+	return a.ResponseWriter.Write(text)
+}
+
+// Unwrap lets http.ResponseController set the deadlines of the connection.
+func (a *answerRecorder) Unwrap() http.ResponseWriter { return a.ResponseWriter }

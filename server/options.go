@@ -1,0 +1,215 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest"
+	"github.com/highlander-io/highlander/internal/wire"
+	"github.com/highlander-io/highlander/server/disk"
+)
+
+const (
+	snapshotBytesMax = 128 << 20
+	segmentBytesMax  = 64 << 20
+)
+
+// segmentBytes returns the size of a segment. snapshotBytes returns how many bytes are applied between two snapshots. Both are small
+// against storage.max_bytes, because the log holds up to that much more than the backlog.
+func segmentBytes(storage config.Storage) int64 {
+	return min(segmentBytesMax, max(disk.SegmentBytesMin, int64(storage.MaxBytes)/64))
+}
+
+func snapshotBytes(storage config.Storage) int64 {
+	return min(snapshotBytesMax, max(2*disk.SegmentBytesMin, int64(storage.MaxBytes)/32))
+}
+
+// cutoffBytes bounds the part of the log that is kept for cutoffs, even if standby.margin asks for more. Otherwise a full disk could stay
+// full: without writes, no entry becomes older than the margin.
+func cutoffBytes(storage config.Storage, state disk.State) int64 {
+	room := min(int64(storage.MaxBytes), state.WALBytes+state.FreeBytes-int64(storage.MinFreeBytes))
+	return max(disk.SegmentBytesMin, room/8)
+}
+
+// logMargin returns how long the log keeps delivered entries for cutoffs. A switchover may come as late as twice standby.margin and
+// failover_timeout after the last sample of the old source. The entries of one more margin must still exist then.
+func logMargin(c *config.Config) time.Duration {
+	return min(3*time.Duration(c.Standby.Margin)+time.Duration(c.Sources.LongestFailoverTimeout()), fsm.MarginMax)
+}
+
+func ingestOptions(c *config.Config) ingest.Options {
+	o := ingest.Options{
+		DefaultGroup:  c.Sources.DefaultGroup,
+		Unidentified:  c.Sources.Unidentified,
+		IgnoreTenant:  c.Sources.Tenant == config.TenantIgnore,
+		TenantHeaders: c.Sources.TenantHeaders,
+		RequestWeight: c.Sources.RequestWeight == config.WeightAccept,
+		Policy: fsm.Policy{
+			FailoverTimeout: time.Duration(c.Sources.FailoverTimeout),
+			PreemptAfter:    time.Duration(c.Sources.PreemptAfter),
+			MaxLag:          time.Duration(c.Sources.MaxLag),
+			Fill:            c.Sources.Fill,
+		},
+		Override:       overridePolicy(c.Sources.Overrides),
+		Margin:         time.Duration(c.Standby.Margin),
+		ClockSkewGuard: time.Duration(c.Standby.ClockSkewGuard),
+		StandbyBytes:   cmp.Or(int64(c.Standby.BufferBytes), int64(c.Storage.MaxBytes)/10),
+		ForgetAfter:    time.Duration(c.Sources.ForgetAfter),
+		FillBytes:      int64(c.Sources.FillMaxBytes),
+		MaxBodyBytes:   int64(c.Web.MaxBodyBytes),
+	}
+	for _, p := range c.Web.Permissions {
+		o.Permissions = append(o.Permissions, ingest.Permission(p))
+	}
+	for _, pair := range c.Sources.Labels {
+		o.Pairs = append(o.Pairs, wire.Pair(pair))
+	}
+	return o
+}
+
+// overridePolicy returns a function that changes the policy of a group as the first matching override says. It returns nil if there are no
+// overrides.
+func overridePolicy(overrides []config.Override) func(fsm.GroupID, fsm.Policy) fsm.Policy {
+	if len(overrides) == 0 {
+		return nil
+	}
+	matches := func(patterns []string, name string) bool {
+		return len(patterns) == 0 || ingest.MatchesAny(patterns, name)
+	}
+	return func(id fsm.GroupID, p fsm.Policy) fsm.Policy {
+		i := slices.IndexFunc(overrides, func(o config.Override) bool { return matches(o.Tenants, id.Tenant) && matches(o.Groups, id.Name) })
+		if i < 0 {
+			return p
+		}
+		set := func(to *time.Duration, from *config.Duration) {
+			if from != nil {
+				*to = time.Duration(*from)
+			}
+		}
+		set(&p.FailoverTimeout, overrides[i].FailoverTimeout)
+		set(&p.PreemptAfter, overrides[i].PreemptAfter)
+		set(&p.MaxLag, overrides[i].MaxLag)
+		if fill := overrides[i].Fill; fill != nil {
+			p.Fill = *fill
+		}
+		return p
+	}
+}
+
+func egressDestinations(c *config.Config) []egress.Destination {
+	c = c.WithoutUnusedCredentials()
+	list := make([]egress.Destination, len(c.RemoteWrite))
+	for i := range c.RemoteWrite {
+		list[i] = egressDestination(&c.RemoteWrite[i])
+	}
+	return list
+}
+
+var repeatsByKey = map[string]egress.Repeats{
+	config.RepeatsAccepted: egress.RepeatsAccepted, config.RepeatsRefused: egress.RepeatsRefused,
+}
+
+func egressDestination(r *config.RemoteWrite) egress.Destination {
+	protocol := wire.V1
+	if r.ProtobufMessage == config.MessageV2 {
+		protocol = wire.V2
+	}
+	var window time.Duration // not known
+	if r.OutOfOrderTimeWindow != nil {
+		const none = -1
+		window = cmp.Or(time.Duration(*r.OutOfOrderTimeWindow), none)
+	}
+	return egress.Destination{
+		Name:          r.Name,
+		Positional:    r.Positional,
+		URL:           r.URL,
+		PublicURL:     config.RedactURL(r.URL),
+		Protocol:      protocol,
+		RemoteTimeout: time.Duration(r.RemoteTimeout),
+		Headers:       r.Headers,
+		TenantHeader:  r.TenantHeader,
+		Login:         r.Login,
+		Relabel:       r.WriteRelabelConfigs,
+		Repeats:       repeatsByKey[r.AcceptsRepeats],
+
+		OutOfOrderWindow:  window,
+		NewestFirst:       r.NewestFirst,
+		RoundRobinDNS:     r.RoundRobinDNS,
+		Compact:           r.Compression == config.CompressionCompact,
+		Zstd:              r.Compression == config.CompressionZstd,
+		Snappy:            r.Compression == config.CompressionSnappy,
+		WithoutExemplars:  !r.SendsExemplars(),
+		WithoutHistograms: !r.SendsNativeHistograms(),
+		WithoutMetadata:   !r.SendsMetadata(),
+
+		Queue: egress.Queue{
+			MaxSamplesPerSend: r.QueueConfig.MaxSamplesPerSend,
+			MaxBytesPerSend:   int64(r.QueueConfig.MaxBytesPerSend),
+			MaxBytesPerSecond: int64(r.QueueConfig.MaxBytesPerSecond),
+			MaxShards:         r.QueueConfig.MaxShards,
+			MinBackoff:        time.Duration(r.QueueConfig.MinBackoff),
+			MaxBackoff:        time.Duration(r.QueueConfig.MaxBackoff),
+			SampleAgeLimit:    time.Duration(r.QueueConfig.SampleAgeLimit),
+			BatchSendDeadline: time.Duration(r.QueueConfig.BatchSendDeadline),
+			FullBatch:         r.QueueConfig.FullBatch(),
+		},
+	}
+}
+
+// ProbeDestination sends one sample with the timestamp at to a destination, for `highlander doctor`. See egress.Probe.
+func ProbeDestination(ctx context.Context, r *config.RemoteWrite, tenant string, at time.Time) (tooOld bool, err error) {
+	return egress.Probe(ctx, egressDestination(r), tenant, at)
+}
+
+// AskStreamDedup finds out whether a destination deduplicates by time of arrival. See egress.AskStreamDedup.
+func AskStreamDedup(ctx context.Context, r *config.RemoteWrite, tenant string) string {
+	return egress.AskStreamDedup(ctx, egressDestination(r), tenant)
+}
+
+// AskBuffer finds out whether a destination is another highlander. See egress.AskBuffer.
+func AskBuffer(ctx context.Context, r *config.RemoteWrite, tenant string) (egress.Buffer, error) {
+	return egress.AskBuffer(ctx, egressDestination(r), tenant)
+}
+
+// ProbeLate asks a destination whether it accepts a sample with the timestamp at behind a newer one. See egress.ProbeLate.
+func ProbeLate(ctx context.Context, r *config.RemoteWrite, tenant string, at time.Time) (egress.LateCheck, error) {
+	return egress.ProbeLate(ctx, egressDestination(r), tenant, at)
+}
+
+// applicableConfig returns the configuration after a reload: now, with those values of next that a running node can change. The other
+// values stay as they are until a restart, for example the size of a segment.
+func applicableConfig(now *config.Config, next config.Config) config.Config {
+	running := *now
+	running.Sources, running.RemoteWrite, running.Storage.WhenFull = next.Sources, next.RemoteWrite, next.Storage.WhenFull
+	running.Web.MaxBodyBytes, running.Storage.Retention = next.Web.MaxBodyBytes, next.Storage.Retention
+	if next.Web.ConfigFile == now.Web.ConfigFile { // the users of another file are unknown until a restart, so all of them would get 403
+		running.Web.Permissions = next.Web.Permissions
+	}
+	running.Web.DeprecatedNames, running.Cluster.MaxFeatureLevel = next.Web.DeprecatedNames, next.Cluster.MaxFeatureLevel
+	running.Verify = next.Verify
+	running.Cluster.Join = next.Cluster.Join // a running node uses cluster.join to report missing nodes
+	return running
+}
+
+// findRestartSections returns the sections of the configuration file with changes that need a restart.
+func findRestartSections(old, next *config.Config) []string {
+	var changed []string
+	for _, section := range []struct {
+		key       string
+		old, next any
+	}{
+		{"node", old.Node, next.Node}, {"storage", old.Storage, next.Storage}, {"web", old.Web, next.Web},
+		{"cluster", old.Cluster, next.Cluster}, {"standby", old.Standby, next.Standby},
+	} {
+		if !reflect.DeepEqual(section.old, section.next) {
+			changed = append(changed, section.key)
+		}
+	}
+	return changed
+}

@@ -1,0 +1,153 @@
+package problems
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/internal/periodic"
+)
+
+const (
+	// problemBytesMax bounds the size of all texts in the list. That is enough for some hundred problems.
+	problemBytesMax = 64 << 10
+	// problemsOfKindMin is how many problems of each kind stay in a full list. Many silent groups must not hide a node that is down.
+	problemsOfKindMin = 10
+	// loggedAfter is how long a problem must last to be logged. The election of a leader causes shorter problems, which are not worth a
+	// line.
+	loggedAfter = 3 * time.Second
+	// resolvedAfter is how long a problem must be absent before it counts as over. A new leader needs some time to find it again.
+	resolvedAfter = 10 * time.Second
+)
+
+// List is the list of problems that a node shows. It remembers since when each of them lasts.
+type List struct {
+	shown   periodic.Latest[[]api.Problem]
+	known   map[problemID]*knownProblem
+	history *History // gets an event when a problem begins or ends
+}
+
+// NewList returns an empty list that adds its events to a history.
+func NewList(history *History) *List {
+	p := &List{known: map[problemID]*knownProblem{}, history: history}
+	p.shown.Store([]api.Problem{})
+	return p
+}
+
+type problemID struct{ kind, subject, effect string }
+
+// idOf returns what identifies a problem from one update to the next, even if its text changes. With another
+// effect, such as rejected writes after a forecast, it is a new problem with its own start and log line.
+func idOf(p *api.Problem) problemID { return problemID{p.Kind, p.Subject, p.Effect} }
+
+type knownProblem struct {
+	api.Problem
+	last       time.Time // when the problem was last found
+	began      bool      // the problem has lasted for loggedAfter
+	logged     bool      // this node or an earlier leader has logged the problem
+	loggedHere bool      // this node has; a new leader logs a problem again once it has found it itself
+
+	inherited time.Time // when this node took it over from an earlier leader; zero once this node has found it itself
+}
+
+// Shown returns the problems, critical ones first, then by age.
+func (p *List) Shown() []api.Problem { return p.shown.Load() }
+
+// Update replaces the list with the problems that were found. A known problem keeps the time at which it began. If the
+// texts exceed problemBytesMax, the last problems of kinds that have many are omitted. logged is true if the leader has
+// already logged these problems.
+func (p *List) Update(found []api.Problem, now time.Time, logged bool) {
+	list := append([]api.Problem{}, found...)
+	for i := range list {
+		f := &list[i]
+		// One group has this problem with one source after another. Its Since is when the source of now fell silent.
+		knowsSince := f.Kind == api.KindWithoutStandby && !f.Since.IsZero()
+		if k := p.known[idOf(f)]; k != nil && !knowsSince {
+			f.Since = k.Since
+		} else if f.Since.IsZero() {
+			f.Since = now
+		}
+		f.Since = f.Since.UTC().Truncate(time.Second)
+	}
+	slices.SortStableFunc(list, func(a, b api.Problem) int {
+		return cmp.Or(cmp.Compare(a.Severity, b.Severity), a.Since.Compare(b.Since), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Subject, b.Subject))
+	})
+	size, ofKind := 0, map[string]int{}
+	list = slices.DeleteFunc(list, func(f api.Problem) bool {
+		size += len(f.Text) + len(f.Action) + len(f.Detail) + len(f.Subject)
+		ofKind[f.Kind]++
+		return size > problemBytesMax && ofKind[f.Kind] > problemsOfKindMin
+	})
+	for _, f := range list {
+		k := p.known[idOf(&f)]
+		if k == nil || !f.Since.Equal(k.Since) && f.Text != k.Text { // another beginning gets its own event and log line
+			k = new(knownProblem)
+			p.known[idOf(&f)] = k
+		}
+		k.Problem, k.last, k.logged = f, now, k.logged || logged
+	}
+	p.shown.Store(list)
+}
+
+// KeepAllOpen keeps every known problem from counting as resolved. A node calls it while there is no leader, because
+// nobody can check the cluster's problems then.
+func (p *List) KeepAllOpen(now time.Time) {
+	for _, k := range p.known {
+		k.last = now
+	}
+}
+
+// LogChanges adds an event to the history for each problem that has begun or ended. It logs only the problems for which
+// mine is true. A problem begins once it has lasted for loggedAfter, and ends once it has been absent for
+// resolvedAfter. isHealthy reports whether a node or destination works again, as opposed to having been removed; only
+// then does the message say that it is back.
+func (p *List) LogChanges(logger *slog.Logger, now time.Time, isHealthy func(subject string) bool, mine func(api.Problem) bool) {
+	for id, k := range p.known {
+		absent := now.Sub(k.last)
+		switch {
+		case absent >= resolvedAfter:
+			delete(p.known, id)
+			if !k.began || p.hasSuccessor(k) {
+				continue
+			}
+			lasted := k.last.Sub(k.Since).Round(time.Second)
+			text := fmt.Sprintf("resolved after %s: %s", lasted, k.Text)
+			if ended := kindNamed(k.Kind).ended; ended != "" && isHealthy(k.Subject) {
+				text = fmt.Sprintf(ended+" after %s", k.Subject, lasted)
+			}
+			p.history.addEvent(Event{At: k.last, Text: text})
+			if k.logged && mine(k.Problem) {
+				//nolint:sloglint // people read this line: the text says which node, destination or source it is about
+				logger.Info(text, "kind", k.Kind, "duration", lasted)
+			}
+		case absent == 0 && now.Sub(k.Since) >= loggedAfter:
+			if !k.began {
+				k.began = true
+				p.history.addEvent(Event{At: k.Since, Text: k.Text, Severity: k.Severity})
+			}
+			if !k.loggedHere && !k.isUnconfirmed(now) && mine(k.Problem) {
+				k.logged, k.loggedHere = true, true
+				level := slog.LevelWarn
+				if k.Severity == api.Critical {
+					level = slog.LevelError
+				}
+				//nolint:sloglint // as above
+				logger.Log(context.Background(), level, k.Text, "kind", k.Kind, "action", k.Action)
+			}
+		}
+	}
+}
+
+// hasSuccessor reports whether a problem has continued with another effect, so that its end is not a recovery.
+func (p *List) hasSuccessor(ended *knownProblem) bool {
+	for id, k := range p.known {
+		if id.kind == ended.Kind && id.subject == ended.Subject && k.began && k.last.After(ended.last) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,259 @@
+package problems
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/internal/humanize"
+	"github.com/highlander-io/highlander/server/admission"
+)
+
+// MemberCount counts the members of the cluster.
+type MemberCount struct {
+	Answers           map[string]bool // by name of the node; while a node is replaced, two members have the same name
+	voters, reachable int             // voters, and those of them that answer
+	silentVoters      []string
+	spare             int // see gate.SpareVoters
+}
+
+// CountMembers counts the voters, and the members that respond.
+func CountMembers(members []cluster.NodeStatus) MemberCount {
+	c := MemberCount{Answers: map[string]bool{}, spare: admission.SpareVoters(members)}
+	for _, m := range members {
+		c.Answers[m.Name] = c.Answers[m.Name] || m.Reachable
+		switch {
+		case !m.Voter:
+		case m.Reachable:
+			c.voters, c.reachable = c.voters+1, c.reachable+1
+		default:
+			c.voters, c.silentVoters = c.voters+1, append(c.silentVoters, m.Name)
+		}
+	}
+	return c
+}
+
+// missing returns the sorted names of the nodes that do not respond.
+func (c *MemberCount) missing() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(c.Answers)), func(name string) bool { return c.Answers[name] })
+}
+
+// FailuresTolerated returns how many voters may still fail. Voters that are behind or have an unusable disk cannot
+// replace a failed one. The result is below zero only if no majority responds.
+func (c *MemberCount) FailuresTolerated() int {
+	return min(c.reachable-(c.voters/2+1), max(c.spare, 0))
+}
+
+// describeSpare puts FailuresTolerated into a sentence.
+func (c *MemberCount) describeSpare() string {
+	switch n := c.FailuresTolerated(); {
+	case n < 1:
+		return "Writes stop if another node fails."
+	case n > 1:
+		return fmt.Sprintf("The cluster tolerates %d more failures.", n)
+	}
+	return "The cluster tolerates one more failure."
+}
+
+// findClusterSplit reports nodes that follow the leader of another cluster. Each cluster chooses its own current
+// sources, so the storage may get both servers of a pair.
+func findClusterSplit(l *Observation, report func(api.Problem)) {
+	if len(l.Split) > 0 {
+		report(api.Problem{
+			Effect: api.DataAtRisk, Detail: "Each cluster may forward a different source, so the storage gets samples twice or refuses them.",
+			Text: fmt.Sprintf("There is more than one cluster: %s %s not in the same cluster as %s", humanize.List(l.Split), humanize.VerbForm(len(l.Split), "is", "are"), l.Self),
+			Action: "Send all writes to the cluster that you want to keep. Wait until `highlander status` on the other nodes shows no backlog. " +
+				"Then stop the nodes of the other cluster, and start them with cluster.join on empty data directories.",
+		})
+	}
+}
+
+// findNodeDown reports each node that does not respond, with the cause if it is known. It skips the nodes that
+// cluster_split already reports. It also reports if cluster.join lists more nodes than the cluster has, because the
+// cluster then tolerates fewer failures than the operator expects.
+func findNodeDown(l *Observation, report func(api.Problem)) {
+	c := CountMembers(l.Members)
+	answers, spare := c.Answers, c.describeSpare()
+	down := c.missing()
+	for _, name := range down {
+		spare := spare + l.describeStandIns(name)
+		if slices.Contains(l.Split, name) {
+			continue
+		}
+		if p, isBlocked := l.describeBlockedLog(name); isBlocked {
+			report(p)
+			continue
+		}
+		if i := slices.IndexFunc(l.Members, func(m cluster.NodeStatus) bool { return m.Name == name && hasKnownFailure(m) }); i >= 0 {
+			failure := l.Members[i].Failure
+			report(api.Problem{
+				Subject: name, Detail: spare, Action: l.adviseOnMember(&l.Members[i]),
+				Text: fmt.Sprintf("%s cannot connect to %s, %s: %s", l.Self, name, humanize.NodesLeft(len(answers)-len(down), len(answers)), failure),
+			})
+			continue
+		}
+		report(api.Problem{
+			Subject: name, Detail: spare,
+			Text:   fmt.Sprintf("%s is down, %s", name, humanize.NodesLeft(len(answers)-len(down), len(answers))),
+			Action: fmt.Sprintf("Start %s. If it is running, check `highlander status` on it. If its disk is lost, start it with an empty one. %s", name, l.adviseOnLoss(name, "it")),
+		})
+	}
+	if listed, members := len(l.Config.Cluster.Join), len(answers); members > 0 && listed > members && len(l.Split) == 0 {
+		ifGone := "remove them from cluster.join on every node, and reload."
+		if members == 2 {
+			ifGone = "replace them on other machines: two nodes are no safer than one."
+		}
+		p := api.Problem{
+			Subject: "the rest of the cluster", Detail: spare,
+			Text: fmt.Sprintf("cluster.join names %d nodes, but %s to the cluster: %s",
+				listed, humanize.VerbForm(members, "only 1 belongs", fmt.Sprintf("only %d belong", members)), humanize.List(slices.Sorted(maps.Keys(answers)))),
+			Action: "Start the others on empty disks: they join automatically. If they are permanently gone, " + ifGone,
+		}
+		if failures, absent := splitContacts(l.Contacts); len(failures) > 0 {
+			p.Text += "; " + strings.Join(failures, "; ")
+			p.Action = adviseOnFailures(failures, absent)
+		}
+		report(p)
+	}
+}
+
+// findNodeOutdated reports that this node rejects writes, because other nodes keep the cluster below fsm.BaseLevel.
+// Each node reports that for itself, since the leader may be one of the others.
+func findNodeOutdated(l *Observation, report func(api.Problem)) {
+	if l.Outdated == nil {
+		return
+	}
+	report(api.Problem{
+		Subject: l.Self, Effect: api.WritesRejected,
+		Text:   fmt.Sprintf("%s rejects writes while %v", l.Self, l.Outdated),
+		Detail: "The backlog is kept.",
+		Action: "Continue the upgrade. Once a majority is upgraded and no older node runs, writes and delivery resume.",
+	})
+}
+
+// findLevelHeld reports a cluster in which all reachable nodes run this version, but cluster.max_feature_level holds it
+// at a lower feature level. A member's Info.FeatureLevel is the highest that it agrees to.
+func findLevelHeld(l *Observation, report func(api.Problem)) {
+	var holders []string
+	for _, m := range l.Members {
+		if m.Reachable && m.Info.Version != l.Version {
+			return
+		}
+		if m.Reachable && m.Info.FeatureLevel >= fsm.BaseLevel && m.Info.FeatureLevel <= l.FeatureLevel {
+			holders = append(holders, m.Name)
+		}
+	}
+	if len(holders) == 0 || l.FeatureLevel >= fsm.FeatureLevel {
+		return
+	}
+	slices.Sort(holders)
+	report(api.Problem{
+		Text: fmt.Sprintf("cluster.max_feature_level of %s holds the cluster at feature level %d; this version has level %d",
+			humanize.List(holders), l.FeatureLevel, fsm.FeatureLevel),
+		Detail: "A rollback is still possible, and the features of the higher levels are off.",
+		Action: "When you no longer need a rollback, remove the key and reload, or remove the flag or " +
+			"HIGHLANDER_CLUSTER_MAX_FEATURE_LEVEL and restart.",
+	})
+}
+
+// findConfigurationDiffers reports reachable nodes that run with different configurations. It reports one problem for
+// all nodes, because nobody knows which file is right. If a single node differs from the rest, the text names it.
+func findConfigurationDiffers(l *Observation, report func(api.Problem)) {
+	hashes, nodes := map[string]string{}, map[string]int{} // hashes by node, and number of nodes by hash
+	for _, m := range l.Members {
+		if m.Reachable && m.Info.ConfigHash != "" {
+			hashes[m.Name] = m.Info.ConfigHash
+		} else if m.IsWitness() && l.differsFromLeader(m.Name) {
+			hashes[m.Name] = m.UUID
+		}
+	}
+	for _, hash := range hashes {
+		nodes[hash]++
+	}
+	if len(nodes) < 2 {
+		return
+	}
+	names := slices.Sorted(maps.Keys(hashes))
+	sentence := fmt.Sprintf("%s have different configurations", humanize.List(names))
+	if odd := slices.IndexFunc(names, func(name string) bool { return nodes[hashes[name]] == 1 }); odd >= 0 && len(nodes) == 2 {
+		others := slices.Concat(names[:odd], names[odd+1:])
+		sentence = fmt.Sprintf("%s has a different configuration from %s", names[odd], humanize.List(others))
+	}
+	if keys := l.differingKeys(); len(keys) > 0 {
+		sentence += ": " + strings.Join(keys, ", ")
+	}
+	report(api.Problem{
+		Text: sentence, Detail: "The leader's configuration applies.",
+		Action: "Give every node the same configuration, and reload. If the problem persists, restart the nodes one at a time: some keys need a restart. " +
+			"`highlander config show` shows the configuration of a node.",
+	})
+}
+
+// differingKeys returns the sorted configuration keys whose values are not the same on all nodes. Each node reports a
+// hash of the value of each key.
+func (l *Observation) differingKeys() (keys []string) {
+	for name, one := range l.Reports {
+		for key, hash := range one.Hashes {
+			for otherName, other := range l.Reports {
+				if other.Hashes[key] != hash && l.concerns(key, name) && l.concerns(key, otherName) {
+					keys = append(keys, key)
+				}
+			}
+		}
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+// findCountersDiffer checks that the counters of each group and destination add up, as they must after every log entry.
+func findCountersDiffer(l *Observation, report func(api.Problem)) {
+	add := func(subject, sentence string) {
+		report(api.Problem{
+			Subject: subject, Text: sentence,
+			Action: "This is a bug in highlander. Save the output of `highlander status --output json` of every node, and report it.",
+		})
+	}
+	for _, g := range l.Groups {
+		if !g.Samples.Balanced() {
+			add(SubjectOf(g.ID(), ""), fmt.Sprintf("The counters of %s do not add up: received %d, accepted %d, deduplicated %d, "+
+				"duplicate %d, rejected %d", GroupText(g.ID()),
+				g.Samples.Received, g.Samples.Accepted, g.Samples.Deduplicated, g.Samples.Duplicate, sumOf(g.Samples.Rejected)))
+		}
+	}
+	for _, d := range l.Registered {
+		if !d.Balanced() {
+			add(d.Name, fmt.Sprintf("The counters of destination %s do not add up: accepted %d, delivered %d, backlog %d, "+
+				"dead letters %d, dropped %d", d.Name, d.Accepted, d.Delivered, d.Backlog.Samples, d.DeadLetter, sumOf(d.Dropped)))
+		}
+	}
+}
+
+func sumOf(byReason map[string]uint64) (sum uint64) {
+	for _, n := range byReason {
+		sum += n
+	}
+	return sum
+}
+
+// findShareUsedUp finds the tenants and groups whose writes are rejected because of storage.max_share.
+func findShareUsedUp(l *Observation, report func(api.Problem)) {
+	add := func(who string, part float64) {
+		report(api.Problem{
+			Subject: who, Effect: api.WritesRejected,
+			Text: fmt.Sprintf("Writes of %s are rejected, so that the others can continue", who),
+			Detail: fmt.Sprintf("The log is nearly full, and %s holds %.0f %% of it. storage.max_share is %s.",
+				who, 100*part, l.Config.Storage.MaxShare),
+			Action: "Fix the destination that has a backlog, or give the log more room.",
+		})
+	}
+	for id, part := range l.Shares.Groups {
+		add(GroupText(id), part)
+	}
+	for tenant, part := range l.Shares.Tenants {
+		add("tenant "+humanize.Name(tenant), part)
+	}
+}

@@ -1,0 +1,284 @@
+package problems
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/internal/humanize"
+	"github.com/highlander-io/highlander/server/admission"
+)
+
+// failingAfter is how long a destination must fail to be a problem.
+const failingAfter = 3 * time.Second
+
+// UnconfiguredMax is how long a destination without a backlog is remembered after all nodes have removed it from their
+// configuration.
+const UnconfiguredMax = 24 * time.Hour
+
+// findFailingDestinations returns a function that finds configured destinations that have been in state for at least
+// failingAfter. sentence is a format string that takes the destination's name and error.
+func findFailingDestinations(state, sentence, action string) func(*Observation, func(api.Problem)) {
+	return func(l *Observation, report func(api.Problem)) {
+		for _, d := range l.Destinations {
+			hasFault := func(f config.CertificateFault) bool { return f.Usage == "destination/"+d.Name }
+			if slices.ContainsFunc(l.CertificateFaults, hasFault) {
+				continue // certificate_unusable names the cause, which is not at the storage
+			}
+			if _, known := l.Registered[d.Name]; known && d.Configured && d.State == state && l.Now.Sub(d.Since) >= failingAfter {
+				report(api.Problem{Subject: d.Name, Since: d.Since, Detail: l.backlogText(d.Name), Text: fmt.Sprintf(sentence, d.Name, d.Error), Action: action + l.loginAdvice(d.Name)})
+			}
+		}
+	}
+}
+
+// loginAdvice returns a further sentence for a destination that fetches its credentials from another server.
+func (l *Observation) loginAdvice(destination string) string {
+	for i := range l.Config.RemoteWrite {
+		if r := &l.Config.RemoteWrite[i]; r.Name == destination && (r.HTTP.OAuth2 != nil || r.AzureAD != nil) {
+			return " If the error is about a token, check the server that issues it, and whether the destination's secret has expired."
+		}
+	}
+	return ""
+}
+
+// findDestinationDown finds destinations that are not responding, or that temporarily refuse all writes.
+var findDestinationDown = findFailingDestinations(egress.Retrying, "%s is unreachable or failing: %s",
+	"Check that the storage is running and that the nodes can reach it. Delivery resumes automatically.")
+
+// findDestinationBlocked finds destinations that refuse all writes until an operator changes something.
+var findDestinationBlocked = findFailingDestinations(egress.Blocked, "%s refuses all writes: %s",
+	"Fix the cause that the response shows. Under remote_write, check the credentials (401, 403), url (404) or "+
+		"protobuf_message (415). Otherwise check the storage's quotas and limits. Delivery resumes automatically.")
+
+// backlogText describes the size of a destination's backlog, and when the log will be full. The limit and the forecast
+// are the nearest of the destination's own limit and the nodes' disks. If known, it adds how long sending the backlog
+// would take, and the state of a link that cuts requests off.
+func (l *Observation) backlogText(name string) string {
+	d := l.Registered[name]
+	sentence := fmt.Sprintf("%s waiting: %s of %s",
+		humanize.CountIs(d.Backlog.Samples, "sample"), humanize.Size(d.Backlog.Bytes), l.backlogLimitText(name))
+	full := api.FiniteOrNil(l.Disk.TimeToFull)
+	if seconds, hasLimit := l.Disk.TimeToLimit[name]; hasLimit {
+		full = api.FiniteOrNil(min(l.Disk.TimeToFull, seconds))
+	}
+	var fullFirst string // the node whose forecast that is
+	for node, report := range l.Reports {
+		if report.FullIn != nil && (full == nil || *report.FullIn < *full) {
+			full, fullFirst = report.FullIn, node
+		}
+	}
+	switch {
+	case full == nil || *full <= 0:
+	case l.isWitness(fullFirst): // the limit in the sentence is that of the full nodes
+		sentence += fmt.Sprintf(", but the witness %s will be full in %s", fullFirst, humanize.Seconds(*full))
+	default:
+		sentence += ", full in " + humanize.Seconds(*full)
+	}
+	sentence += "."
+	delivery := l.Deliveries[name]
+	if speed := delivery.SamplesPerSecond; speed > 0 { // not bytes: a regrouped backlog has far fewer on the link
+		sentence += fmt.Sprintf(" At the last measured speed, sending them takes about %s.", humanize.Seconds(max(1, float64(d.Backlog.Samples)/float64(speed))))
+	}
+	if delivery.RequestsCut > 0 {
+		sentence += " Link: " + delivery.LinkText() + "."
+	}
+	return sentence
+}
+
+// backlogLimitText returns the lowest limit on a destination's backlog. It names the node whose log has that limit,
+// unless the leader's configuration gives the same figure.
+func (l *Observation) backlogLimitText(name string) string {
+	configured := int64(l.Config.Storage.MaxBytes)
+	for i := range l.Config.RemoteWrite {
+		if c := &l.Config.RemoteWrite[i]; c.Name == name && c.MaxBacklogBytes > 0 {
+			configured = min(configured, int64(c.MaxBacklogBytes))
+		}
+	}
+	lowest, node := configured, ""
+	for _, m := range admission.Limiting(l.Members) {
+		if limit := l.Reports[m.Name].LogLimit; limit != nil && *limit < lowest && !m.IsWitness() {
+			lowest, node = *limit, m.Name
+		}
+	}
+	if humanize.Size(lowest) == humanize.Size(configured) {
+		return humanize.Size(lowest)
+	}
+	return fmt.Sprintf("%s (the limit on %s)", humanize.Size(lowest), node)
+}
+
+// describeSlowDelivery returns the problem of a destination that is up, and whose backlog does not shrink. It blames
+// the link instead of the storage if requests have waited for the link, or their connections broke (Cuts). If the
+// storage refuses repeated requests, it also advises an out-of-order window.
+func (l *Observation) describeSlowDelivery(d egress.Status) api.Problem {
+	p := api.Problem{
+		Subject: d.Name, Detail: l.backlogText(d.Name),
+		Text:   fmt.Sprintf("%s accepts samples more slowly than they arrive: it is %s behind", d.Name, humanize.Duration(d.Oldest)),
+		Action: "Make the storage faster, or raise queue_config.max_shards and reload.",
+	}
+	if d.IsLinkFull || d.Cuts > 0 {
+		p.Text = fmt.Sprintf("The link to %s is too slow for the incoming samples (%s): it is %s behind",
+			d.Name, cmp.Or(l.Deliveries[d.Name].LinkText(), "speed unknown"), humanize.Duration(d.Oldest))
+		p.Action = "Check the link and queue_config.max_bytes_per_second. If the link can carry more, the storage is slow to respond. " +
+			"To send less, find the largest jobs and metrics with `highlander top`, and drop series in write_relabel_configs."
+	}
+	// After an outage of 13 minutes, even a fast storage has a larger backlog than five minutes ago for a while.
+	isJustBack := l.Now.Sub(d.Since) < behindAfter
+	if isJustBack && !l.Past.backlogHasGrownSince(d.Name, l.Registered[d.Name].Backlog.Samples, d.Since) {
+		p.Text = fmt.Sprintf("Delivery to %s has resumed, but it is still %s behind", d.Name, humanize.Duration(d.Oldest))
+		p.Action = fmt.Sprintf("Wait while it catches up. If delivery keeps failing, "+
+			"`highlander destination history %s` lists the outages.", humanize.Arguments(d.Name))
+	}
+	if d.Repeats == egress.RepeatsRefused {
+		p.Action += " " + api.WindowAdvice
+	}
+	p.Action = unrecognizedAgeAdvice(&d) + p.Action
+	if d.IsBacklogTooOld {
+		p.Text = fmt.Sprintf("New samples for %s are waiting behind samples that it refuses as too old: it is %s behind",
+			d.Name, humanize.Duration(d.Oldest))
+		p.Action = windowAdvice(l.Now, l.Now.Add(-d.Oldest)) + " To drop the old samples instead, set sample_age_limit."
+	}
+	return p
+}
+
+// findDestinationBehind finds destinations that are paused, or accept samples more slowly than they arrive. It also
+// finds backlogs that have reached their max_backlog_bytes and so cause all writes to be rejected. A destination counts
+// as behind once its oldest batch has waited behindAfter longer than batch_send_deadline (Deadline) intends.
+func findDestinationBehind(l *Observation, report func(api.Problem)) {
+	full := map[string]bool{}
+	for _, over := range l.OversizedBacklogs {
+		full[over.Destination] = true
+		if l.Config.DropsOldest(over.Destination) {
+			continue
+		}
+		report(api.Problem{
+			Effect: api.WritesRejected, Subject: over.Destination, Detail: l.backlogText(over.Destination),
+			Text: "Writes are rejected: " + over.String(),
+			Action: "Fix the destination, or raise its max_backlog_bytes and reload. " +
+				"If losing its samples is acceptable, set `when_full: drop_oldest` for it instead.",
+		})
+	}
+	for _, d := range l.Destinations {
+		switch {
+		case full[d.Name] || d.Oldest-d.Deadline < behindAfter:
+		case d.State == egress.Paused:
+			report(api.Problem{
+				Subject: d.Name, Detail: l.backlogText(d.Name),
+				Text:   fmt.Sprintf("%s is paused: it is %s behind", d.Name, humanize.Duration(d.Oldest)),
+				Action: fmt.Sprintf("When the storage is ready: `highlander destination resume %s`", humanize.Arguments(d.Name)),
+			})
+		case d.State == egress.Up && !l.Past.backlogHasShrunk(d.Name, l.Registered[d.Name].Backlog.Samples, l.Now):
+			report(l.describeSlowDelivery(d))
+		}
+	}
+}
+
+// findDestinationUnconfigured compares the destinations of the configuration files with those that are registered in
+// the log. It reports a configured destination that could not be registered, and a registered one that the leader's
+// file no longer has. Neither receives samples. It also reports if there is no destination at all.
+func findDestinationUnconfigured(l *Observation, report func(api.Problem)) {
+	if len(l.Destinations) == 0 {
+		report(api.Problem{
+			Effect: api.WritesRejected, Text: "Writes are rejected: there is no destination",
+			Action: "Add one under remote_write in the configuration of every node, and reload.",
+		})
+	}
+	for _, d := range l.Destinations {
+		switch registered, known := l.Registered[d.Name]; {
+		case !known && l.Registering:
+		case !known:
+			report(api.Problem{
+				Effect: api.DataLost, Subject: d.Name, Text: fmt.Sprintf("%s receives no samples: %s", d.Name, d.Error),
+				Action: "Remove it or another destination from remote_write, and reload. `highlander destination forget` frees a slot.",
+			})
+		case !d.Configured:
+			_, isReplaced := Replacement(&registered, slices.Collect(maps.Values(l.Registered)), l.Members, l.Reports)
+			if !isReplaced { // otherwise the leader is about to forget it
+				report(l.describeUnconfigured(registered))
+			}
+		}
+	}
+}
+
+// describeUnconfigured returns the problem of a registered destination that the leader's file does not name. Another
+// destination with the same URL is no sign that its samples arrive anyway: tenant and relabelling may differ.
+func (l *Observation) describeUnconfigured(d fsm.Destination) api.Problem {
+	forget := fmt.Sprintf("`highlander destination forget %s`", humanize.Arguments(d.Name))
+	p := api.Problem{
+		Subject: d.Name, Detail: l.backlogText(d.Name),
+		Text: fmt.Sprintf("%s receives no samples: it is not in any node's configuration", d.Name),
+		Action: "Put it back into the configuration of every node under this name, and reload. " +
+			"If you have renamed it, never keep both names. If you need neither it nor its backlog: " + forget,
+	}
+	if d.Backlog.Entries == 0 && d.DeadLetter == 0 {
+		p.Detail = fmt.Sprintf("It has no backlog, and will be forgotten after %s.", humanize.Duration(UnconfiguredMax))
+	} else if !l.Config.DropsOldest(d.Name) {
+		p.Detail += fmt.Sprintf(" After %s, they are discarded if they nearly fill the log.", humanize.Duration(UnconfiguredMax))
+	}
+	if nodes := ConfiguredOn(d.Name, l.Reports); len(nodes) > 0 {
+		p.Text = fmt.Sprintf("%s receives no samples: it is configured on %s, but not on the leader, %s", d.Name, humanize.List(nodes), l.Self)
+		p.Detail = l.backlogText(d.Name)
+	}
+	return p
+}
+
+// ConfiguredOn returns the sorted names of the nodes whose configuration has a destination. A node's report has a hash
+// for each of its destinations, under the key "remote_write NAME".
+func ConfiguredOn(destination string, reports map[string]NodeReport) (nodes []string) {
+	for name, report := range reports {
+		if report.Hashes["remote_write "+destination] != "" {
+			nodes = append(nodes, name)
+		}
+	}
+	slices.Sort(nodes)
+	return nodes
+}
+
+// findSeriesRefused reports one problem for each destination that refuses series. The text has the most frequent reason.
+func findSeriesRefused(l *Observation, report func(api.Problem)) {
+	for _, d := range l.Destinations {
+		if len(d.Refused) == 0 {
+			continue
+		}
+		sentence := fmt.Sprintf("%s %s", d.Name, d.Refused[0])
+		if others := len(d.Refused) - 1; others > 0 {
+			sentence += fmt.Sprintf("; and series of %s", humanize.Count(others, "more job"))
+		}
+		report(api.Problem{
+			Subject: d.Name, Text: sentence, Detail: "All other series are delivered. Refused samples are kept as dead letters: `highlander dead-letter list`",
+			Action: unrecognizedAgeAdvice(&d) +
+				"Fix the series at their origin, drop them in the destination's write_relabel_configs, " +
+				"or raise the storage's limit. " +
+				"Then send the refused samples again. Most storages accept them only with an out-of-order window: " +
+				fmt.Sprintf("`highlander dead-letter retry --destination %s`", humanize.ShellWord(d.Name)),
+		})
+	}
+}
+
+// findTenantRefused finds tenants whose samples are waiting while the destination accepts the samples of other tenants.
+// An entry with a Group means that only that group of the tenant is refused.
+func findTenantRefused(l *Observation, report func(api.Problem)) {
+	for _, d := range l.Destinations {
+		for _, refused := range d.Tenants {
+			p := api.Problem{
+				Subject: d.Name + "/" + refused.Tenant, Text: fmt.Sprintf("%s %s", d.Name, refused),
+				Detail: "Its samples wait in the log, and may be dropped when the log is nearly full. Other tenants are not affected.",
+				Action: "Create the tenant in the storage, or raise its limits.",
+			}
+			if refused.Group != "" {
+				p.Subject = path.Join(p.Subject, refused.Group)
+				p.Detail = "Its samples wait in the log, which also keeps everything after them. Other groups are still delivered."
+				p.Action = "Check the storage's log for the series that fail. Fix the storage, or drop them in the destination's " +
+					"write_relabel_configs."
+			}
+			report(p)
+		}
+	}
+}

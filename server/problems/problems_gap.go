@@ -1,0 +1,163 @@
+package problems
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/internal/humanize"
+)
+
+// subjectWithGaps is the subject of the single problem that covers the gaps of many groups.
+const subjectWithGaps = "groups with gaps"
+
+const gapAdvice = "Restore that period from the Prometheus servers with `%s`. `highlander gap list` shows all gaps. " +
+	"Otherwise this problem clears after a day, or with: `highlander gap acknowledge%s`"
+
+// problemGaps returns the gaps that are a problem, keyed by subjectOf. A gap is omitted if its subject is empty. The
+// gap that a repair has left is omitted too, because repair_lost_samples reports it.
+func (l *Observation) problemGaps(subjectOf func(*api.Gap) string) map[string][]api.Gap {
+	found := map[string][]api.Gap{}
+	for i := range l.Gaps.Gaps {
+		g := &l.Gaps.Gaps[i]
+		if subject := subjectOf(g); subject != "" && g.IsProblem(l.Now) && g.Cause != fsm.CauseRepair {
+			found[subject] = append(found[subject], *g)
+		}
+	}
+	return found
+}
+
+// describeGaps returns one problem for the given gaps. who starts the sentence, for example "Group prod has". The
+// details describe the last gap. flags select these gaps in the suggested `gap acknowledge` command.
+func (l *Observation) describeGaps(subject, who string, gaps []api.Gap, flags string) api.Problem {
+	last := &gaps[len(gaps)-1]
+	p := api.Problem{
+		Subject: subject, Since: gaps[0].FoundAt, Text: fmt.Sprintf("%s a gap: %s", who, last.CauseText()),
+		Detail: fmt.Sprintf("Missing: %s, %s.", last.MissingText(l.Now), last.PeriodText()),
+		Action: fmt.Sprintf(gapAdvice, last.RefillCommand(), flags),
+	}
+	if last.Site {
+		p.Action = last.SiteAdvice()
+	}
+	if len(gaps) > 1 {
+		p.Text = fmt.Sprintf("%s %s", who, humanize.Count(len(gaps), "gap"))
+		p.Detail = fmt.Sprintf("The last one: %s. %s", last.CauseText(), p.Detail)
+	}
+	if sentence := last.QueryURLText(); sentence != "" {
+		p.Action = sentence + " " + p.Action
+	}
+	if sentence := last.RefillText(); sentence != "" && !last.IsGivenUp() {
+		p.Action = "The cluster refills it automatically. " + sentence + " If you do not want to wait: " + p.Action
+	}
+	return p
+}
+
+// findGroupGap reports the recent open gaps that highlander has caused in groups, with one problem for each group. It
+// reports a single problem instead if many groups have gaps, or if a gap names no group because it covers several.
+func findGroupGap(l *Observation, report func(api.Problem)) {
+	found := l.problemGaps(func(g *api.Gap) string {
+		switch {
+		case g.Destination != "":
+			return ""
+		case g.Group == "":
+			return subjectWithGaps
+		}
+		return g.GroupText()
+	})
+	subjects := slices.Sorted(maps.Keys(found))
+	if len(subjects) > separateGroupsMax || found[subjectWithGaps] != nil {
+		all := slices.Concat(slices.Collect(maps.Values(found))...)
+		slices.SortFunc(all, func(a, b api.Gap) int { return int(a.ID) - int(b.ID) })
+		report(l.describeGaps(subjectWithGaps, "Several groups have", all, ""))
+		return
+	}
+	for _, subject := range subjects {
+		g := &found[subject][0]
+		flags := " --group=" + humanize.ShellWord(g.Group)
+		if g.Tenant != "" {
+			flags = " --tenant=" + humanize.ShellWord(g.Tenant) + flags
+		}
+		who := humanize.Capitalize(GroupText(fsm.GroupID{Tenant: g.Tenant, Name: g.Group})) + " has"
+		report(l.describeGaps(subject, who, found[subject], flags))
+	}
+}
+
+// findDestinationGap finds destinations with gaps. It skips samples that are held for a replay, which have their own
+// problem.
+func findDestinationGap(l *Observation, report func(api.Problem)) {
+	found := l.problemGaps(func(g *api.Gap) string {
+		isRefused := g.Cause == fsm.DroppedTooOld || g.Cause == egress.DroppedOutOfOrder
+		if isRefused && len(l.Registered[g.Destination].Holds) > 0 {
+			return ""
+		}
+		return g.Destination
+	})
+	for _, name := range slices.Sorted(maps.Keys(found)) {
+		report(l.describeGaps(name, name+" has", found[name], " --destination="+humanize.ShellWord(name)))
+	}
+}
+
+// silentGroups returns the problems of the groups that have stopped sending. found has the problems that the arrival
+// times of requests suggest. Those times can be lost at a change of leader, so an ongoing gap in the replicated list
+// (lasting) takes precedence: a group with such a gap is reported while the gap is open and less than a day old
+// (IsNews), and not afterwards. A group without one is reported only if it was expected to keep sending.
+func (l *Observation) silentGroups(found []api.Problem) (silent []api.Problem) {
+	lasting := l.lastingGaps()
+	bySubject := map[string]api.Problem{}
+	for _, p := range found {
+		bySubject[p.Subject] = p
+	}
+	for i := range l.Groups {
+		group := &l.Groups[i]
+		p, isFound := bySubject[SubjectOf(group.ID(), "")]
+		switch gap := lasting[group.ID()]; {
+		case group.Site && (gap != nil || l.Now.Sub(p.Since) < sitePauseMax):
+			// findSiteSilent reports it, or will once its gap is recorded.
+		case gap == nil && isFound && hasKeptSending(group):
+			silent = append(silent, p)
+		case gap != nil && gap.IsNews(l.Now) && isFound:
+			silent = append(silent, p)
+		case gap != nil && gap.IsNews(l.Now) && len(group.SendingSources(l.Now)) == 0:
+			silent = append(silent, describeSilence(group, gap))
+		}
+	}
+	return silent
+}
+
+// hasKeptSending reports whether a group has had a standby, or a source that sent for at least api.SilentAfter. Only
+// such a group is expected to continue, unlike a job that pushed only once.
+func hasKeptSending(g *api.GroupStatus) bool {
+	return g.Standby.Requests > 0 || slices.ContainsFunc(g.Sources, func(s api.SourceStatus) bool {
+		return s.LastRequestAt.Sub(s.FirstRequestAt) >= api.SilentAfter
+	})
+}
+
+// describeSilence returns the problem for a group that is silent according to an ongoing gap, for use when the arrival
+// times of its requests do not show that.
+func describeSilence(group *api.GroupStatus, gap *api.Gap) api.Problem {
+	var names []string
+	for i := range group.Sources {
+		names = append(names, group.Sources[i].Name)
+	}
+	p := api.Problem{
+		Subject: SubjectOf(group.ID(), ""), Since: gap.From,
+		Text:   humanize.Capitalize(GroupText(group.ID())) + " has stopped sending",
+		Action: silentGroupAdvice + fmt.Sprintf("`highlander gap acknowledge %d`", gap.ID),
+	}
+	if len(names) > 0 {
+		p.Text += ": " + silentText(names)
+		p.Action = silentGroupAdvice + forgetCommands(group)
+	}
+	return p
+}
+
+// isRepairGapResolved reports whether the gap that records the last repair's loss is acknowledged or closed. The
+// operator has then dealt with the loss, so it is no longer a problem.
+func (l *Observation) isRepairGapResolved() bool {
+	return slices.ContainsFunc(l.Gaps.Gaps, func(g api.Gap) bool {
+		return g.Cause == fsm.CauseRepair && g.FoundAt.UnixMilli() == l.Loss.Repaired.UnixMilli() && g.State != api.GapOpen
+	})
+}

@@ -1,0 +1,381 @@
+package problems
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/internal/humanize"
+	"github.com/highlander-io/highlander/server/admission"
+	"github.com/highlander-io/highlander/server/listener"
+)
+
+// replaceCA lists the steps to replace the CA while all nodes stay connected. A node checks its peers against its
+// ca_file at each handshake.
+const replaceCA = "Do not just replace the file, which cuts the nodes off from each other. " +
+	"Create a new CA: `highlander tls ca --dir new`. On every node, append new/ca.crt to the CA file. " +
+	"Only then give each node a certificate from it: `highlander tls node NAME --dir new`. " +
+	"Finally, remove the old CA from the file on every node, and move the new ca.crt and ca.key over the old ones."
+
+// findCertificateUnusable reports TLS files that this node cannot use. That is critical for the cluster port, because
+// the nodes may be unable to reconnect. Otherwise it only delays delivery while this node leads.
+func findCertificateUnusable(l *Observation, report func(api.Problem)) {
+	for _, f := range l.CertificateFaults {
+		p := api.Problem{
+			Subject: f.Usage + " of " + l.Self,
+			Text:    fmt.Sprintf("%s cannot use its TLS files for %s: %s", l.Self, f.Purpose(), f.Err),
+			Detail:  "While this node is the leader, the samples for that destination wait in the log.",
+			Action:  "Install the correct files. The node picks them up automatically.",
+		}
+		if f.Usage == "cluster" {
+			p.Effect, p.Detail = api.DataAtRisk, "Open connections still work, but new ones between the nodes may fail."
+			p.Action += " " + bundleAdvice
+		}
+		report(p)
+	}
+}
+
+const bundleAdvice = "While the CA is being replaced, the CA file of every node must contain both the old and the new CA."
+
+// syncSlow is the typical sync duration at which a disk is reported as slow. A spinning disk needs a tenth of that.
+const syncSlow = 500 * time.Millisecond
+
+// stalledAfter is how long a single write must wait for its disk to be a problem.
+const stalledAfter = 2 * time.Second
+
+// leads reports whether this node is the leader.
+func (l *Observation) leads() bool {
+	return slices.ContainsFunc(l.Members, func(m cluster.NodeStatus) bool { return m.Leader && m.Name == l.Self })
+}
+
+// describeHangingDisk returns the problem of a write that does not return. It is critical if the cluster cannot commit
+// without this node: it leads, or no other node may fail.
+func (l *Observation) describeHangingDisk() api.Problem {
+	p := api.Problem{
+		Subject: l.Self, Since: l.Now.Add(-l.Stalled), Text: fmt.Sprintf("The disk of %s hangs", l.Self),
+		Detail: fmt.Sprintf("A write in %s has not returned for %s.", l.Config.Storage.Path, humanize.Duration(l.Stalled)),
+		Action: "Check the disk's health, and whether a snapshot of its volume is being taken.",
+	}
+	if members := CountMembers(l.Members); l.leads() || members.FailuresTolerated() < 1 {
+		p.Effect = api.WritesRejected
+		p.Text += ": writes wait, or get 503"
+	}
+	return p
+}
+
+// findDiskSlow reports this node's disk if a write to the log is hanging now, or if syncs are usually slow.
+func findDiskSlow(l *Observation, report func(api.Problem)) {
+	if l.Stalled >= stalledAfter {
+		report(l.describeHangingDisk())
+		return
+	}
+	if l.SyncTime < syncSlow {
+		return
+	}
+	p := api.Problem{
+		Subject: l.Self, Text: fmt.Sprintf("The disk of %s is slow", l.Self),
+		Detail: fmt.Sprintf("A sync of its log usually takes %s.", humanize.Duration(l.SyncTime)),
+		Action: "Check the disk's health, and what else uses it.",
+	}
+	if l.leads() {
+		p.Text += ", and every write waits for it"
+		if len(l.Members) > 1 {
+			p.Action += " Meanwhile, move the leadership to a node with a healthy disk: `highlander cluster transfer-leadership NAME`"
+		}
+	}
+	report(p)
+}
+
+const kindRestart = "restart_needed"
+
+// findRestartNeeded reports configuration keys that were changed and reloaded, but take effect only after a restart.
+func findRestartNeeded(l *Observation, report func(api.Problem)) {
+	if len(l.AwaitingRestart) > 0 {
+		report(api.Problem{
+			Subject: l.Self,
+			Text:    fmt.Sprintf("%s still runs with its old %s: a reload cannot change that", l.Self, humanize.List(l.AwaitingRestart)),
+			Action:  fmt.Sprintf("Restart %s. In a cluster, restart one node at a time.", l.Self),
+		})
+	}
+}
+
+// amendAction returns the action of a problem. If the action names a key that the operator has already changed and that
+// needs a restart, the result first advises that restart.
+func (l *Observation) amendAction(p *api.Problem) string {
+	i := slices.IndexFunc(l.AwaitingRestart, func(key string) bool { return strings.Contains(p.Action, key) })
+	if i < 0 {
+		return p.Action
+	}
+	return fmt.Sprintf("Restart %s, so that its new %s takes effect. If that is not enough: %s", l.Self, l.AwaitingRestart[i], p.Action)
+}
+
+// findCertificateExpires reports this node's certificates that have expired, or will within config.CertificateWarning.
+// The problem becomes critical on the last day.
+func findCertificateExpires(l *Observation, report func(api.Problem)) {
+	for _, c := range l.Certificates {
+		left, ends := c.Ends.Sub(l.Now), "expires"
+		if left > config.CertificateWarning {
+			continue
+		}
+		if left <= 0 {
+			ends = "expired"
+		}
+		p := api.Problem{
+			Subject: c.Usage + " of " + l.Self,
+			Text:    fmt.Sprintf("The certificate for %s of %s %s on %s: %s", c.Purpose(), l.Self, ends, c.Ends.UTC().Format(time.DateOnly), c.File),
+			Action:  "Replace the file. It is reloaded within a minute.",
+		}
+		if c.Usage == "cluster" {
+			p.Action = fmt.Sprintf("Renew it in the directory that has ca.key: `highlander tls node %s --force`. Then replace the files on %s. They are reloaded within a minute.",
+				humanize.ShellWord(l.Self), l.Self)
+		}
+		if c.Usage == "cluster_ca" {
+			p.Action = replaceCA
+		}
+		if left <= 24*time.Hour {
+			p.Effect = api.DataAtRisk // then clients that verify the certificate no longer connect
+		}
+		report(p)
+	}
+}
+
+// findDiskShort reports the worst of three states of this node's log: it is full, it is forecast to reach a limit soon,
+// or it is nearly full. A full log rejects writes or loses its oldest samples, depending on when_full.
+func findDiskShort(l *Observation, report func(api.Problem)) {
+	p := api.Problem{
+		Subject: l.Self,
+		Action:  "Fix the destination with the largest backlog. Or give the log more room: free some space, enlarge the volume, or raise storage.max_bytes and reload.",
+	}
+	forecasts, action := l.listForecasts()
+	switch {
+	case l.Disk.Full != "" && !l.limitsLog():
+		report(l.describeIgnoredDisk())
+		return
+	case l.Config.Node.Witness:
+		l.reportWitnessDisk(report)
+		return
+	case l.Disk.Full != "":
+		p.Effect = api.WritesRejected
+		if admission.MayDropOldest(l.Config, slices.Collect(maps.Values(l.Registered))) {
+			p.Effect = api.DataLost
+		}
+		p.Detail = humanize.Capitalize(l.Disk.Full) + "."
+	case len(forecasts) > 0:
+		p.Effect = api.DataAtRisk
+		p.Detail = strings.Join(forecasts, " ")
+		p.Action = cmp.Or(action, p.Action)
+	case l.Disk.NearlyFull || l.NoStandbyRoom != nil:
+		p.Detail = "It is more than three quarters full."
+		if l.NoStandbyRoom != nil {
+			p.Detail = fmt.Sprintf("Requests of standbys are rejected: %s.", l.NoStandbyRoom)
+		}
+	default:
+		return
+	}
+	p.Text = diskShortText(p.Effect, l.Self)
+	isShrunkMinority := l.Disk.Shortage.HasShrunk && cluster.HasMajorityRoom(l.Members)
+	if l.Disk.TakenByOthers || l.Disk.Shortage.IsUnusable || isShrunkMinority {
+		p = l.blameOtherFiles(p)
+	}
+	report(p)
+}
+
+// blameOtherFiles rewrites a disk_short problem for a disk that is filled by other files, so that delivering the
+// backlog would not help.
+func (l *Observation) blameOtherFiles(p api.Problem) api.Problem {
+	p.Text = fmt.Sprintf("The disk of %s is running out of space", l.Self)
+	if l.Disk.Full != "" {
+		p.Effect = api.WritesRejected // also with drop_oldest: there is too little to drop
+		p.Text = fmt.Sprintf("The disk of %s is full: writes are rejected", l.Self)
+	}
+	p.Detail += fmt.Sprintf(" The cause is not a backlog: the log uses %s.", humanize.Size(l.Disk.WALBytes))
+	p.Action = fmt.Sprintf("Remove other files from the volume of %s, enlarge it, or lower storage.min_free_bytes and restart.",
+		l.Config.Storage.Path)
+	return p
+}
+
+// diskShortText returns the text of the problem disk_short with this effect on these nodes.
+func diskShortText(effect string, nodes ...string) string {
+	state := "is running out of space"
+	switch effect {
+	case api.WritesRejected:
+		state = "is full: writes are rejected"
+	case api.DataLost:
+		state = "is full: the oldest samples are dropped"
+	case api.DataAtRisk:
+		state = "will soon be full"
+	}
+	return fmt.Sprintf("The log of %s %s", humanize.List(nodes), state)
+}
+
+// mergeDiskShort merges the disk_short problems of several nodes that have the same effect, because all nodes hold the
+// same log.
+func mergeDiskShort(found []api.Problem) []api.Problem {
+	// A disk that is filled by other files affects only one node, so that problem is not merged.
+	isAboutLog := func(p api.Problem) bool {
+		return p.Kind == api.KindDiskShort && p.Text == diskShortText(p.Effect, p.Subject)
+	}
+	nodes := map[string][]string{} // names of nodes, by the effect of their problem
+	for _, p := range found {
+		if isAboutLog(p) {
+			nodes[p.Effect] = append(nodes[p.Effect], p.Subject)
+			slices.Sort(nodes[p.Effect])
+		}
+	}
+	joined := []api.Problem{}
+	for _, p := range found {
+		if isAboutLog(p) {
+			names := nodes[p.Effect]
+			if p.Subject != names[0] {
+				continue
+			}
+			p.Text = diskShortText(p.Effect, names...)
+		}
+		joined = append(joined, p)
+	}
+	return joined
+}
+
+// findJoinUnconfigured reports a node that is missing cluster.join. With an empty disk, such a node starts a cluster of
+// its own instead of rejoining. The problem is critical if that has already happened (Foreign), and a warning if it
+// could happen.
+func findJoinUnconfigured(l *Observation, report func(api.Problem)) {
+	if l.Foreign != nil {
+		report(api.Problem{
+			Effect: api.WritesRejected, Subject: l.Self,
+			Text: fmt.Sprintf("%s rejects writes: %s", l.Self, l.Foreign),
+			Action: "Wait until this node has no backlog. Stop it, move its data directory away, set cluster.join to all nodes, and start it. " +
+				"Or run on another node: `highlander cluster remove " + humanize.ShellWord(l.Self) + "`",
+		})
+	} else if n := len(l.Members); n > 1 && len(l.Config.Cluster.Join) == 0 {
+		report(api.Problem{
+			Subject: l.Self,
+			Text:    fmt.Sprintf("%s has no cluster.join: it could not rejoin the cluster if its disk were replaced", l.Self),
+			Action:  fmt.Sprintf("Set cluster.join to the addresses of all %d nodes, and reload.", n),
+		})
+	}
+}
+
+// findReloadFailed reports a web.config_file or a configuration file that this node cannot use. The last valid one
+// stays in effect, so that is only a warning, unless the web port is closed as a result.
+func findReloadFailed(l *Observation, report func(api.Problem)) {
+	if l.WebFile != nil {
+		p := api.Problem{
+			Subject: "web.config_file of " + l.Self,
+			Text:    fmt.Sprintf("%s cannot use %s: %s", l.Self, l.Config.Web.ConfigFile, strings.Join(strings.Fields(l.WebFile.Error()), " ")),
+			Detail:  "The last valid passwords stay in effect.",
+			Action:  "Correct the file or its certificates. The node rereads them automatically. If the change needs a restart, restart the node.",
+		}
+		if errors.Is(l.WebFile, listener.ErrClosed) {
+			p.Effect, p.Detail = api.WritesRejected, ""
+		}
+		report(p)
+	}
+	if l.Reload != nil {
+		report(api.Problem{
+			Subject: l.Self,
+			Text:    fmt.Sprintf("%s cannot use its configuration file: %s", l.Self, l.Reload),
+			Detail:  "The last valid configuration stays in effect.",
+			Action:  fmt.Sprintf("Fix the file, validate it with `highlander config check %s`, and reload.", humanize.ShellWord(l.ConfigFile)),
+		})
+	}
+}
+
+// Rejected requests are a problem once there have been at least rejectedMin of them, over at least rejectedAfter.
+const (
+	rejectedAfter = time.Minute
+	rejectedMin   = 5
+)
+
+// rejectionActions say what to do about rejected write requests, by their status.
+var rejectionActions = map[int]string{
+	http.StatusUnauthorized:          "Give the sender a user name and password from web.config_file.",
+	http.StatusForbidden:             "Correct the sender's tenant or group, or allow them in web.permissions.",
+	http.StatusRequestEntityTooLarge: "Lower max_samples_per_send in the sender's queue_config." + queueWarning,
+}
+
+// findRequestsRejected finds senders that are rejected because of their own mistake. It is only a warning, because any
+// client can cause it.
+func findRequestsRejected(l *Observation, report func(api.Problem)) {
+	for _, r := range l.Rejections {
+		if r.Last.Sub(r.Since) < rejectedAfter || r.Requests < rejectedMin {
+			continue
+		}
+		action := cmp.Or(rejectionActions[r.Status], "Correct the sender or its series. The sender's log has the full response.")
+		if r.Status == http.StatusNotFound {
+			action = fmt.Sprintf("Make sure that the sender's remote_write url ends in %s/api/v1/write.", l.Config.Web.PathPrefix())
+		}
+		report(l.describeRejection(&r, action))
+	}
+}
+
+// findNoMajority reports why this node knows no leader, and what to do. It always reports one problem, with the most
+// specific cause that is known. It suggests `cluster recover` only if too many voters are unreachable for no known
+// reason, because recovering beside a running cluster would create a second one.
+func findNoMajority(l *Observation, report func(api.Problem)) {
+	p := api.Problem{
+		Effect: api.WritesRejected, Subject: l.Self, Text: l.Self + " rejects writes: no leader is known",
+		Action: "Check that all nodes are running and can reach each other: `highlander cluster status`",
+	}
+	for _, m := range l.Members {
+		if m.Refusal != "" { // the action is not `cluster recover`, which would make a second cluster
+			p.Text = fmt.Sprintf("%s rejects writes: %s refuses it: %s", l.Self, m.Name, m.Refusal)
+			p.Action = fmt.Sprintf("If the cluster was recovered without %s: stop %s, move its data directory %s away, and start it again. It then joins the others.",
+				l.Self, l.Self, l.Config.Storage.Path)
+			report(p)
+			return
+		}
+	}
+	if blocked, isBlocked := l.describeBlockedLog(l.Self); isBlocked {
+		report(blocked)
+		return
+	}
+	c := CountMembers(l.Members)
+	ended := slices.ContainsFunc(l.Certificates, func(c config.Certificate) bool { return c.Usage == "cluster" && !l.Now.Before(c.Ends) })
+	awaited, isAwaiting := l.describeAwaitedFullNode()
+	switch {
+	case ended: // the action is not `cluster recover`: the other nodes may have a leader
+		p.Text = fmt.Sprintf("%s rejects writes: its certificate has expired, and no node accepts it", l.Self)
+		p.Action = "Replace the certificate for the cluster port."
+	case isAwaiting:
+		p = awaited
+	case slices.ContainsFunc(l.Members, hasKnownFailure): // these nodes may run, and may have a leader
+		p.Text, p.Action = l.describeFailedMembers()
+	case c.voters > 0 && c.FailuresTolerated() < 0:
+		silent := humanize.List(c.silentVoters)
+		p.Text = fmt.Sprintf("%s rejects writes: %s, which is not a majority; %s %s not responding",
+			l.Self, humanize.NodesLeft(c.reachable, c.voters), silent, humanize.VerbForm(len(c.silentVoters), "is", "are"))
+		recovery := "`highlander cluster recover`, with the flags of this node"
+		if l.ConfigFile != "" {
+			recovery = fmt.Sprintf("`highlander cluster recover --config.file %s --storage.path %s`",
+				humanize.ShellWord(l.ConfigFile), humanize.ShellWord(l.Config.Storage.Path))
+		}
+		p.Action = fmt.Sprintf("Start %s, or fix the network between the nodes. If their disks are permanently lost, stop %s and run there: %s", silent, l.Self, recovery)
+		if l.Config.Node.Witness {
+			p.Action = fmt.Sprintf("Start %s, or fix the network between the nodes. %s", silent, recoverElsewhere)
+		}
+	case l.Leaderless != nil:
+		p.Text = fmt.Sprintf("%s rejects writes: %s", l.Self, l.Leaderless)
+	}
+	if c.voters == 0 && !ended { // this node does not belong to a cluster yet
+		p.Action = "Start all nodes of cluster.join. `highlander doctor` shows which of them respond. " +
+			"After `highlander cluster recover`, start the others with empty data directories."
+		if failures, absent := splitContacts(l.Contacts); len(failures) > 0 {
+			p.Text = fmt.Sprintf("%s rejects writes: it cannot connect to all nodes of cluster.join: %s", l.Self, strings.Join(failures, "; "))
+			p.Action = adviseOnFailures(failures, absent)
+		} else if len(absent) > 0 {
+			p.Action = fmt.Sprintf("Start highlander at %s, or fix the network between the nodes.", humanize.List(absent))
+		} else if len(l.Contacts) > 0 {
+			p.Action = "All nodes of cluster.join respond. If this persists, fix the cause shown here. Their logs have details."
+		}
+	}
+	report(p)
+}

@@ -1,0 +1,160 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"reflect"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest"
+	"github.com/highlander-io/highlander/internal/periodic"
+	"github.com/highlander-io/highlander/server/disk"
+)
+
+// reloader reads the configuration file again and puts it into force.
+type reloader struct {
+	options      Options
+	config       *atomic.Pointer[config.Config] // the configuration in force; only the reloader replaces it
+	ingest       *ingest.Handler
+	egress       *egress.Egress
+	rules        *formerRules
+	state        *fsm.FSM
+	updateMargin func()
+	logger       *slog.Logger
+	storage      *disk.Storage
+	segmentBytes int64 // the size of a segment follows from the limit of the log at the start
+
+	mu          sync.Mutex
+	wanted      config.Storage         // has the limit of the log as it is configured, which may depend on the disk
+	failed      periodic.Latest[error] // error of the last reload; nil if it succeeded, or if there was none
+	succeededAt periodic.Latest[time.Time]
+	pending     periodic.Latest[[]string] // keys whose values in the file are not in force
+	warnings    periodic.Latest[[]string] // of the last successful reload
+	overridden  periodic.Latest[string]   // see Options.findOverriddenPath
+}
+
+// Reload reads the configuration file again and puts it into force. A bad file changes nothing: the last good one stays, and the error says
+// why.
+func (s *Server) Reload() error { return s.reloader.Reload() }
+
+// Failed implements status.Reloads.
+func (r *reloader) Failed() error { return r.failed.Load() }
+
+// SucceededAt implements status.Reloads.
+func (r *reloader) SucceededAt() time.Time { return r.succeededAt.Load() }
+
+// AwaitingRestart implements status.Reloads.
+func (r *reloader) AwaitingRestart() []string { return r.pending.Load() }
+
+// OverriddenPath implements status.Reloads.
+func (r *reloader) OverriddenPath() string { return r.overridden.Load() }
+
+// Reload does what Server.Reload promises.
+func (r *reloader) Reload() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	err := r.reload()
+	r.failed.Store(err)
+	if err != nil {
+		r.logger.Error("reload failed, the last valid configuration stays in effect", "err", err)
+		return err
+	}
+	r.succeededAt.Store(r.options.Now())
+	return nil
+}
+
+// serveReload reloads for `highlander config reload`.
+func (r *reloader) serveReload(w http.ResponseWriter, _ *http.Request) {
+	fail := func(text string) { api.Respond(w, http.StatusConflict, map[string]string{"error": text}) }
+	if r.options.ConfigFile == "" {
+		fail("there is nothing to reload: the node was started without --config.file")
+		return
+	}
+	before := r.config.Load()
+	if err := r.Reload(); err != nil {
+		fail("the reload failed, and the last valid configuration stays in effect: " + strings.ReplaceAll(err.Error(), "\n", "; "))
+		return
+	}
+	api.Respond(w, http.StatusOK, api.Reload{
+		File: r.options.ConfigFile, Warnings: r.warnings.Load(), NeedsRestart: r.AwaitingRestart(),
+		Changed: new(!reflect.DeepEqual(before, r.config.Load())), // the hash omits secrets and this node's own keys
+	})
+}
+
+func (r *reloader) reload() error {
+	if r.options.ConfigFile == "" {
+		r.logger.Warn("there is nothing to reload: the node was started without --config.file")
+		return nil
+	}
+	next, warnings, err := config.Load(r.options.ConfigFile, r.options.ExpandEnv)
+	if err != nil {
+		return err
+	}
+	if r.options.Overrides != nil {
+		if err := r.options.Overrides(&next); err != nil {
+			return err
+		}
+	}
+	if err := next.CheckReload(); err != nil {
+		return err
+	}
+	if err := r.options.child().Check(&next.Verify); err != nil {
+		return err
+	}
+	if next.RemoteWrite == nil && len(r.config.Load().RemoteWrite) > 0 { // writes would be accepted, and none delivered
+		return fmt.Errorf("%s: remote_write is missing, so the file may be truncated: to remove all destinations, write remote_write: []",
+			r.options.ConfigFile)
+	}
+	wanted, limit, err := r.chooseLimit(next.Storage)
+	if err != nil {
+		return err
+	}
+	if err := r.checkMovedSeries(&next); err != nil {
+		return err
+	}
+	if err := r.rules.load(&next, r.egress.Reload); err != nil {
+		return err
+	}
+	running := applicableConfig(r.config.Load(), next)
+	running.Storage.MaxBytes = limit
+	r.ingest.Reload(ingestOptions(&running))
+	started := applicableConfig(&r.options.Config, next) // running has a derived storage.max_bytes, which the file does not have
+	started.Storage = wanted
+	started.Storage.WhenFull = running.Storage.WhenFull
+	started.Storage.Retention = running.Storage.Retention
+	r.pending.Store(started.DifferingSettings(&next))
+	if keys := findRestartSections(&started, &next); len(keys) > 0 {
+		r.logger.Warn("changes in these sections of the configuration file need a restart", "sections", strings.Join(keys, ", "))
+	}
+	var texts []string
+	for _, warning := range append(warnings, next.Warnings()...) {
+		r.logger.Warn("the configuration has a warning", "warning", warning.String())
+		texts = append(texts, warning.String())
+	}
+	r.warnings.Store(texts)
+	r.overridden.Store(r.options.findOverriddenPath())
+	r.wanted = wanted
+	r.applyConfig(&running)
+	r.awaitDelivery()
+	r.logger.Info("configuration reloaded", "file", r.options.ConfigFile, "config_hash", running.Hash())
+	return nil
+}
+
+// awaitDelivery waits until delivery follows the new configuration, so that a sample that is written after a reload is not
+// sent with the old URL or the old relabelling rules.
+func (r *reloader) awaitDelivery() {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	if err := r.egress.AwaitChanges(ctx); err != nil {
+		r.logger.Warn("delivery has not switched to the reloaded configuration yet", "err", err)
+	}
+}

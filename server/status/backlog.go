@@ -1,0 +1,52 @@
+package status
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// sampleSearchMax limits how many entries are read to find the first samples of a backlog.
+const sampleSearchMax = 4096
+
+// oldestWaitingSample returns the oldest timestamp in the first batch with samples that a destination waits for. It
+// returns the zero time if there is none, or if the log cannot tell.
+func (r *Reporter) oldestWaitingSample(d *fsm.Destination) time.Time {
+	if d.Backlog.Samples == 0 {
+		return time.Time{}
+	}
+	lowest, _, _ := d.LowestCursor()
+	reader := r.deps.Log.Reader(lowest.Cursor + 1)
+	defer reader.Close()
+	for {
+		entry, err := reader.Next(min(r.deps.State.Applied(), lowest.Cursor+sampleSearchMax))
+		if err != nil {
+			return time.Time{}
+		}
+		if entry.Type != raft.LogCommand || r.deps.State.NotAccepted(entry.Index) {
+			continue
+		}
+		if b, err := fsm.DecodeBatch(entry.Data); err == nil && b.Counts.Samples() > 0 {
+			// JSON has only the years 0 to 9999, and a sender may write any timestamp.
+			return time.UnixMilli(min(max(b.Counts.MinTime, 1), r.deps.Now().UnixMilli())).UTC()
+		}
+	}
+}
+
+// describeOvertaken describes the part of a backlog that newer samples have overtaken because of newest_first, or
+// returns nil. From and To enclose that part, and FreshSeconds is how far the storage is behind with the newer samples.
+// While the destination is up, it estimates how long sending the overtaken part will take.
+func describeOvertaken(o *egress.Overtaken, d *api.DestinationStatus, now time.Time) *api.Overtaken {
+	if o == nil {
+		return nil
+	}
+	part := &api.Overtaken{Samples: o.Samples, From: o.From.UTC(), To: o.To.UTC(), FreshSeconds: max(now.Sub(o.FreshTo), 0).Seconds()}
+	if d.State == egress.Up && d.SamplesPerSecond > 0 {
+		part.DoneInSeconds = max(1, float64(o.Samples)/float64(d.SamplesPerSecond))
+	}
+	return part
+}

@@ -1,0 +1,137 @@
+package status
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/internal/periodic"
+	"github.com/highlander-io/highlander/server/datadir"
+)
+
+// A site is a group whose current source is another highlander. Only the leader sees that, in the User-Agent of the
+// site's requests, and a silent site sends none. So every node copies the fact from the leader's view, and keeps it in
+// its data directory. server/DECISIONS.md explains why it is not in the replicated state.
+
+const (
+	siteSender   = "highlander"
+	siteInterval = 2 * time.Second
+	// reportsInterval limits how often the file is written for reports whose problems have not changed.
+	reportsInterval = 20 * time.Second
+)
+
+// groupView is what the leader knows about a group beyond the replicated state.
+type groupView struct {
+	sender string // of the current source; empty if no request has arrived since all nodes were restarted
+	site   bool
+	silent bool
+	report *api.SiteReport
+}
+
+func viewOfGroup(g observedGroup) groupView {
+	v := groupView{site: g.Site, silent: g.Silent, report: g.Report}
+	for i := range g.Sources {
+		if g.Sources[i].Name == g.Current {
+			v.sender = g.Sources[i].Sender
+		}
+	}
+	return v
+}
+
+// isSite decides by the last request if one is known, and otherwise by what the leader or this node remembers.
+func (v groupView) isSite(isRemembered bool) bool {
+	if v.sender != "" {
+		return v.sender == siteSender
+	}
+	return v.site || isRemembered
+}
+
+// updateSites returns the sites, given the known ones and the leader's view. A group that the view omits stays a site
+// while it exists, because the view may be incomplete or not have arrived yet.
+func updateSites(known map[fsm.GroupID]bool, view map[fsm.GroupID]groupView, exists func(fsm.GroupID) bool) map[fsm.GroupID]bool {
+	sites := map[fsm.GroupID]bool{}
+	maps.Copy(sites, known)
+	for id, v := range view {
+		sites[id] = v.isSite(known[id])
+	}
+	maps.DeleteFunc(sites, func(id fsm.GroupID, isSite bool) bool { return !isSite || !exists(id) })
+	return sites
+}
+
+func (r *Reporter) readSites() {
+	list, err := datadir.ReadSites(r.deps.Config().Storage.Path)
+	if err != nil {
+		r.deps.Logger.Warn("cannot read which groups are sites; this node learns that again from the leader or the sites", "err", err)
+	}
+	sites, reports := map[fsm.GroupID]bool{}, map[fsm.GroupID]*api.SiteReport{}
+	for _, site := range list {
+		sites[site.GroupID], reports[site.GroupID] = true, site.Report
+	}
+	r.sites.Store(sites)
+	r.saved.Store(reports)
+}
+
+// isRegular reports whether the scrape interval of a group is known.
+func (r *Reporter) isRegular(id fsm.GroupID) bool {
+	watch, _ := r.deps.State.GapWatch(id)
+	return watch.Interval > 0
+}
+
+// rememberSites keeps the list of sites and its file up to date until ctx is done.
+func (r *Reporter) rememberSites(ctx context.Context) {
+	exists := func(id fsm.GroupID) bool {
+		_, isKnown := r.deps.State.GapWatch(id) // unlike State.Group, it does not copy the group
+		return isKnown
+	}
+	var failed error
+	var savedAt time.Time
+	for range periodic.Ticks(ctx, siteInterval) {
+		if r.deps.Node.Ready() != nil { // the state may not have all groups yet
+			continue
+		}
+		known := r.sites.Load()
+		view, saved := r.view.Load().groups, r.saved.Load()
+		sites, reports := updateSites(known, view, exists), map[fsm.GroupID]*api.SiteReport{}
+		for id := range sites {
+			reports[id] = cmp.Or(view[id].report, saved[id])
+		}
+		isRecent := time.Since(savedAt) < r.paced(reportsInterval)()
+		isSaved := func(a, b *api.SiteReport) bool {
+			return a == b || a != nil && b != nil && (a.At.Equal(b.At) || isRecent && slices.Equal(a.Problems, b.Problems))
+		}
+		if failed == nil && maps.Equal(sites, known) && maps.EqualFunc(reports, saved, isSaved) {
+			continue
+		}
+		r.sites.Store(sites)
+		r.saved.Store(reports)
+		savedAt = time.Now()
+		list := []datadir.Site{}
+		for _, id := range slices.SortedFunc(maps.Keys(sites), fsm.GroupID.Compare) {
+			list = append(list, datadir.Site{GroupID: id, Report: reports[id]})
+		}
+		err := datadir.WriteSites(r.deps.Config().Storage.Path, list)
+		if err != nil && failed == nil {
+			r.deps.Logger.Warn("cannot save which groups are sites; this node keeps trying", "err", err)
+		}
+		failed = err
+	}
+}
+
+// sendSilences sends for each group whether it is silent. It sends nothing until the node has a leader's view, so that
+// an alert can tell "unknown" from "not silent".
+func (m scrape) sendSilences(groups map[fsm.GroupID]groupView) {
+	if groups == nil {
+		return
+	}
+	if len(groups) == 0 { // the last group was forgotten, which must resolve its alert
+		groups = map[fsm.GroupID]groupView{{}: {}}
+	}
+	for id, v := range groups {
+		m.withLabel("tenant", id.Tenant).withLabel("group", id.Name).
+			gauge("group_silent", "Whether a group that sent samples regularly has stopped. Absent without a leader.", oneIf(v.silent))
+	}
+}

@@ -1,0 +1,174 @@
+// Package uptime keeps the history of each destination: its outages, and the bytes that were sent to it. The leader's
+// Recorder writes the history into the replicated state, so that every node can report it.
+//
+// # Terms
+//
+// See GLOSSARY.md for the shared terms. In this package:
+//
+//	outage       a period of at least outageAfter in which a destination fails. It is open until it has an end
+//	untried      describes a destination from which this leader has not had the outcome of any request yet
+//	history      a destination's recent outages and daily totals in the replicated state (fsm.DeliveryHistory)
+//	observation  what the leader sees of a destination at one moment: new sent bytes, a failure, or its end
+//	record       the changes to a history that the leader has not committed yet
+package uptime
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/internal/periodic"
+)
+
+const (
+	updateInterval = time.Second
+	// outageAfter is how long a destination must fail to count as an outage. A failure that a quick retry fixes does
+	// not count.
+	outageAfter = 3 * time.Second
+	// bytesInterval is how often sent bytes are written to the log. If the leader dies, the bytes since then are not
+	// counted.
+	bytesInterval = 15 * time.Second
+	// finalCommitTimeout bounds the last commits of a leader that stops.
+	finalCommitTimeout = 200 * time.Millisecond
+	sentBytesMetric    = "highlander_egress_sent_bytes_total"
+)
+
+// Deps is what a Recorder needs of the node.
+type Deps struct {
+	State   *fsm.FSM
+	Status  func() []egress.Status
+	Metrics prometheus.Gatherer // has the metrics of egress
+	Commit  func(context.Context, *fsm.HistoryOp) error
+	Now     func() time.Time
+	Logger  *slog.Logger
+}
+
+// Recorder records the histories during one leadership.
+type Recorder struct {
+	deps    Deps
+	counter map[string]uint64 // sentBytesMetric at the last look, by destination
+	records map[string]*record
+}
+
+// record is what the leader knows of a destination beyond the replicated state.
+type record struct {
+	firstSeen, written time.Time
+	sentBytes          uint64         // not in the state or in pending yet
+	pending            *fsm.HistoryOp // proposed until it is committed
+}
+
+// NewRecorder returns a recorder that counts the bytes which are sent from now on.
+func NewRecorder(deps Deps) *Recorder {
+	return &Recorder{deps: deps, counter: readSentBytes(deps.Metrics), records: map[string]*record{}}
+}
+
+// readSentBytes returns the value of sentBytesMetric for each destination, which is that metric's first label.
+func readSentBytes(metrics prometheus.Gatherer) map[string]uint64 {
+	sent := map[string]uint64{}
+	families, _ := metrics.Gather() // with an error, it still returns all that it could gather
+	for _, family := range families {
+		if family.GetName() != sentBytesMetric {
+			continue
+		}
+		for _, m := range family.GetMetric() {
+			sent[m.GetLabel()[0].GetValue()] = uint64(m.GetCounter().GetValue())
+		}
+	}
+	return sent
+}
+
+// RunOnLeader records until ctx is done. It then tries briefly to commit the sent bytes that are not written yet.
+func (r *Recorder) RunOnLeader(ctx context.Context) error {
+	for range periodic.Ticks(ctx, updateInterval) {
+		r.Update(ctx)
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalCommitTimeout)
+	defer cancel()
+	counter := readSentBytes(r.deps.Metrics)
+	for name, rec := range r.records {
+		r.write(ctx, name, rec, observation{now: r.deps.Now(), sentBytes: r.takeSent(name, counter)}, 0)
+	}
+	return nil
+}
+
+// takeSent returns how many bytes were sent to a destination since the last call for it. counter has the present totals
+// of sent bytes, by destination.
+func (r *Recorder) takeSent(name string, counter map[string]uint64) uint64 {
+	before, now := r.counter[name], counter[name]
+	r.counter[name] = now
+	if now < before { // the destination was removed, and added again
+		return now
+	}
+	return now - before
+}
+
+// Update looks at the destinations once. It commits the beginning and the end of an outage immediately, and sent bytes
+// after bytesInterval.
+func (r *Recorder) Update(ctx context.Context) {
+	counter, now, records := readSentBytes(r.deps.Metrics), r.deps.Now(), map[string]*record{}
+	for _, s := range r.deps.Status() {
+		o := observation{now: now, sentBytes: r.takeSent(s.Name, counter)}
+		d, isRegistered := r.deps.State.Destination(s.Name)
+		if !isRegistered || !s.Leading {
+			continue
+		}
+		if s.IsUntried && r.deps.State.DeliveryHistory(s.Name).Since == 0 {
+			continue // the time before the first request does not count as uptime
+		}
+		isFailing := s.Configured && (s.State == egress.Retrying || s.State == egress.Blocked)
+		if isFailing && !s.Since.IsZero() && now.Sub(s.Since) >= outageAfter {
+			o.failure = &fsm.Outage{From: s.Since.UnixMilli(), Cause: truncateCause(s.Error)}
+		}
+		// A new leader reports a destination as up before it has tried it, so Up alone does not end an outage.
+		o.isOver = !isFailing && (s.State != egress.Up || o.sentBytes > 0 && !s.IsUntried || d.Backlog.Entries == 0)
+		isWorking := s.State == egress.Up && !s.IsUntried
+		records[s.Name] = cmp.Or(r.records[s.Name], &record{firstSeen: now, written: now})
+		interval := bytesInterval
+		if isWorking && r.deps.State.DeliveryHistory(s.Name).Since == 0 {
+			interval = 0 // until the first entry, the history says that the destination was not tried
+		}
+		r.write(ctx, s.Name, records[s.Name], o, interval)
+	}
+	r.records = records
+}
+
+// truncateCause shortens an error to the size that the state stores, and removes a character that the cut has split.
+func truncateCause(cause string) string {
+	if len(cause) > fsm.CauseBytesMax {
+		cause = cause[:fsm.CauseBytesMax-len("…")] + "…"
+	}
+	return strings.ToValidUTF8(cause, "")
+}
+
+// write commits the changes that an observation makes to a history: immediately if an outage starts or ends, and
+// otherwise once interval has passed since the last write. A command that failed earlier is retried first.
+func (r *Recorder) write(ctx context.Context, name string, rec *record, o observation, interval time.Duration) {
+	rec.sentBytes += o.sentBytes
+	if rec.pending == nil {
+		o.sentBytes = rec.sentBytes
+		known := r.deps.State.DeliveryHistory(name)
+		change := o.change(known)
+		isDue := len(change.Outages) > 0 || o.sentBytes > 0 && o.now.Sub(rec.written).Abs() >= interval
+		if !isDue {
+			return
+		}
+		change.Since = min(cmp.Or(known.Since, rec.firstSeen.UnixMilli()), o.now.UnixMilli())
+		if known.Since == 0 && o.failure != nil { // it may have begun before the first look
+			change.Since = min(change.Since, o.failure.From)
+		}
+		rec.pending = &fsm.HistoryOp{Destination: name, DeliveryHistory: change}
+		rec.sentBytes, rec.written = 0, o.now
+	}
+	if err := r.deps.Commit(ctx, rec.pending); err != nil && !errors.Is(err, fsm.ErrUnknown) {
+		r.deps.Logger.Debug("cannot write the history of a destination into the log", "destination", name, "err", err)
+		return
+	}
+	rec.pending = nil
+}

@@ -1,0 +1,134 @@
+package verify
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+
+	"github.com/highlander-io/highlander/verify/compare"
+	"github.com/highlander-io/highlander/verify/replicas"
+)
+
+// RefillMargin is how far a refill looks beyond what was found missing. Series that were not checked may be missing one
+// more scrape or rule evaluation.
+const RefillMargin = minute
+
+// Plan says which periods of a group a refill reads.
+type Plan struct {
+	Tenant, Group string
+	Servers       int  // how many of the group's servers are read
+	IsPartlyRead  bool // a server that is down or was omitted may belong to the group
+	Periods       []compare.Period
+	Oldest        int64 // the time of the oldest sample that is known to be missing
+	Estimate      int   // of the samples to send
+
+	group   *replicas.Group
+	missing []compare.Period // the holes that the comparison has found
+	scraped []compare.Period // the parts of Periods in which a server has scraped, and all series were compared
+	unsent  []compare.Period // the parts in which samples were left out
+	// expectedStored is the number of samples that the storage has in Periods once it has all that was sent.
+	expectedStored int64
+}
+
+// FindLossStart returns how far back the losses of the gaps in p may extend. Call it after comparing p. A loss begins
+// before its gap if a stuck shard stopped a series early, or if timestamps lag behind their scrapes. gapsOf returns the
+// missing periods of a group's gaps.
+func (c *Checker) FindLossStart(p compare.Period, gapsOf func(tenant, group string) []compare.Period) int64 {
+	start := p.From
+	for _, g := range c.groups {
+		start = min(start, cmp.Or(c.judges[g].EarliestLoss(), start))
+		for _, gap := range gapsOf(g.Tenant, g.Name) {
+			start = min(start, max(gap.From-RefillMargin, p.From)-g.Delay)
+		}
+	}
+	return max(start, 0)
+}
+
+// Plan returns a plan for each group that has missing samples in report, or gaps. The report must come from this
+// checker, and the gaps must overlap scope. A plan covers these periods with a margin, and for a gap also the earlier
+// timestamps that delayed series have lost in it.
+func (c *Checker) Plan(report *Report, scope compare.Period, gapsOf func(tenant, group string) []compare.Period) []*Plan {
+	var plans []*Plan
+	for i, g := range c.groups {
+		r := report.Groups[i]
+		plan := &Plan{
+			Tenant: g.Tenant, Group: g.Name, Servers: c.CountServers(g.ID()), IsPartlyRead: g.IsPartlyRead,
+			Oldest: math.MaxInt64, Estimate: r.MissingEstimate, group: g, missing: r.missing,
+		}
+		var periods []compare.Period
+		for _, p := range slices.Concat(r.missing, gapsOf(g.Tenant, g.Name)) {
+			if p.Overlaps(scope) {
+				plan.Oldest = min(plan.Oldest, max(p.From, scope.From))
+				periods = append(periods, compare.Clip(p.Widen(RefillMargin), scope))
+			}
+		}
+		for _, gap := range gapsOf(g.Tenant, g.Name) {
+			periods = append(periods, compare.Clip(compare.Delay{Max: g.Delay}.Shift(gap).Widen(RefillMargin), scope))
+		}
+		// Reading the time between two near periods is cheaper than reading their margins.
+		if plan.Periods = compare.Join(periods, compare.MarginMax); len(plan.Periods) > 0 {
+			plans = append(plans, plan)
+		}
+	}
+	return plans
+}
+
+// Awaits reports whether samples of the plan's periods may still arrive without a refill.
+func (p *Plan) Awaits(scope Scope) bool {
+	if scope.Backlog == nil {
+		return false
+	}
+	for _, backlog := range scope.Backlog(p.Tenant, p.Group) {
+		if slices.ContainsFunc(p.Periods, backlog.Overlaps) {
+			return true
+		}
+	}
+	return false
+}
+
+// SpanOf returns the shortest period that encloses the periods of all plans.
+func SpanOf(plans []*Plan) compare.Period {
+	span := compare.Period{From: math.MaxInt64}
+	for _, plan := range plans {
+		span.From = min(span.From, plan.Periods[0].From)
+		span.To = max(span.To, plan.Periods[len(plan.Periods)-1].To)
+	}
+	return span
+}
+
+// Closed returns the periods of the plan that the storage now has, so that gaps in them can be closed. after is a
+// report made after Refill. A period counts only if a server has scraped in it, the refill has left nothing unsent, and
+// after shows nothing missing. The periods stay at least distance away from anything that is still missing, because the
+// cluster would drop a shorter remainder from its list of gaps.
+func (p *Plan) Closed(after *Report, distance int64) []compare.Period {
+	var missing []compare.Period
+	for _, part := range slices.Concat(p.unsent, after.missingPeriods(p.Tenant, p.Group)) {
+		missing = append(missing, part.Widen(distance))
+	}
+	return compare.Subtract(p.scraped, missing)
+}
+
+// EstimateAll estimates how many samples the plans send across all series. Plan.Estimate counts only the series that
+// match the selectors.
+func (c *Checker) EstimateAll(ctx context.Context, plans []*Plan) (total int, err error) {
+	for _, plan := range plans {
+		checker := &Checker{options: c.options, groups: []*replicas.Group{plan.group}, judges: c.judges}
+		report, err := checker.verify(ctx, Scope{Period: SpanOf([]*Plan{plan})}, nil)
+		if err != nil {
+			return 0, err
+		}
+		total += max(report.Groups[0].MissingEstimate, plan.Estimate)
+	}
+	return total, nil
+}
+
+// recordScraped adds the parts of a window in which a server has scraped to the plan. Only these can be closed later,
+// because for any other time the servers cannot show what the storage should have.
+func (p *Plan) recordScraped(w *Window) {
+	for _, scraped := range w.Site.Scraped() {
+		if scraped = compare.Clip(scraped, w.Period); scraped.From < scraped.To {
+			p.scraped = append(p.scraped, scraped)
+		}
+	}
+}

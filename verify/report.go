@@ -1,0 +1,189 @@
+package verify
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/api/proof"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/verify/compare"
+	"github.com/highlander-io/highlander/verify/replicas"
+)
+
+// The results of a Report.
+const (
+	Complete = fsm.VerifyComplete
+	Findings = fsm.VerifyFindings // the storage has missing or wrong data
+	Waiting  = fsm.VerifyWaiting  // everything that is missing is still in transit
+	Failed   = fsm.VerifyFailed   // the comparison could not be made, or lacks a server and has found nothing
+)
+
+// Report is the outcome of Verify.
+type Report struct {
+	Result  string         `json:"result"`
+	From    time.Time      `json:"from"`
+	To      time.Time      `json:"to"`
+	Storage string         `json:"storage"`
+	Groups  []*GroupReport `json:"groups"`
+	// Ignored has the selectors of the series that were neither checked nor sent.
+	Ignored []string `json:"ignored,omitempty"`
+	// Unread is set if the run is partial. The result is then never Complete.
+	Unread replicas.Unread `json:"unread,omitzero"`
+}
+
+// GroupReport is the part of a Report about one group of servers.
+type GroupReport struct {
+	Tenant  string   `json:"tenant"`
+	Name    string   `json:"name"`
+	Servers []string `json:"servers"`
+	Checked Checked  `json:"checked"`
+	// Findings are the faults, sorted by time. Differences are the kinds that are not faults, with one entry per kind.
+	Findings    []Finding `json:"findings"`
+	Differences []Finding `json:"differences"`
+	// MissingEstimate is the estimated number of missing samples, including those of series that were not checked.
+	MissingEstimate int `json:"missing_estimate"`
+
+	AddedLabels     []string `json:"added_labels,omitempty"`     // by the storage; they are ignored
+	DifferingLabels []string `json:"differing_labels,omitempty"` // external labels that tell the servers apart
+	StoredInstead   string   `json:"stored_instead,omitempty"`   // a series that is stored under other labels
+	EmptyServers    []string `json:"empty_servers,omitempty"`    // without a scrape in the period
+	// ReadingServers have a remote_read, so what they return may come from elsewhere.
+	ReadingServers []string `json:"reading_servers,omitempty"`
+	// ConvertedHistograms are not checked, because a server sends them with convert_nhcb_to_classic.
+	ConvertedHistograms []string `json:"converted_histograms,omitempty"`
+	// MergingLabels are the replica labels that cause the findings of the kind Merged.
+	MergingLabels []string `json:"merging_labels,omitempty"`
+
+	missing []compare.Period
+	seen    proof.Group
+}
+
+// Checked says what was compared. A sample that several servers have counts once.
+type Checked struct {
+	// From and To enclose the scrapes that the servers have of the period.
+	From          time.Time `json:"from,omitzero"`
+	To            time.Time `json:"to,omitzero"`
+	Targets       int       `json:"targets"` // whose `up` was checked
+	UpSamples     int       `json:"up_samples"`
+	OtherSamples  int       `json:"other_samples"`
+	Instances     int       `json:"instances"`    // of the other samples
+	Metrics       int       `json:"metrics"`      // of the other samples, counted once for each job
+	IsEverySeries bool      `json:"every_series"` // all series were checked, or all that match
+}
+
+// Finding has the samples of one kind in one period.
+type Finding struct {
+	Kind      compare.Kind `json:"kind"`
+	From      time.Time    `json:"from"`
+	To        time.Time    `json:"to"`
+	Samples   int          `json:"samples"`
+	Instances int          `json:"instances"`
+	Jobs      []string     `json:"jobs"` // those with the most samples first
+	Example   string       `json:"example"`
+	// Reasons says why a refill does not send these samples, where the kind alone does not.
+	Reasons Reasons `json:"reasons,omitempty"`
+	Buffer  Buffer  `json:"buffer,omitempty"` // only for the kind Waiting
+
+	delay int64 // the longest of its series
+}
+
+func timeOf(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
+
+// judge returns the overall result: Complete without faults, Waiting if all faults are samples in transit, and
+// otherwise Findings. A partial run without faults has Failed.
+func (r *Report) judge() string {
+	result := Complete
+	if !r.Unread.IsZero() {
+		result = Failed
+	}
+	for _, g := range r.Groups {
+		for _, f := range g.Findings {
+			if result = ResultOf(f.Kind); result == Findings {
+				return result
+			}
+		}
+	}
+	return result
+}
+
+// ID returns the group as the cluster knows it. Several sites may share it.
+func (g *GroupReport) ID() fsm.GroupID { return fsm.GroupID{Tenant: g.Tenant, Name: g.Name} }
+
+// IsOfEverySeries reports whether all series of every group were checked, rather than a sample.
+func (r *Report) IsOfEverySeries() bool {
+	return !slices.ContainsFunc(r.Groups, func(g *GroupReport) bool { return !g.Checked.IsEverySeries })
+}
+
+// CountMissing returns the number of missing samples in the series that were checked.
+func (r *Report) CountMissing() (count int) {
+	for _, g := range r.Groups {
+		for _, f := range g.Findings {
+			if f.Kind == compare.Missing {
+				count += f.Samples
+			}
+		}
+	}
+	return count
+}
+
+// ResultOf returns the result of a report that has only faults of this kind.
+func ResultOf(kind compare.Kind) string {
+	if kind == compare.Waiting {
+		return Waiting
+	}
+	return Findings
+}
+
+// keepsGapOpen reports whether a finding of this kind keeps a gap open. These are the kinds for which samples that may
+// belong in the storage are not there.
+func keepsGapOpen(kind compare.Kind) bool {
+	return slices.Contains([]compare.Kind{
+		compare.Missing, compare.Waiting, compare.Absent, compare.MissingUnderOtherLabels, compare.Merged,
+	}, kind)
+}
+
+// untilScraped extends a period of missing timestamps by their delay, to the time at which they were scraped. Gaps are
+// listed by the time of the scrapes, so the period then overlaps the gap that lost these samples, and keeps it open.
+func untilScraped(p compare.Period, delay int64) compare.Period {
+	return compare.Period{From: p.From, To: p.To + delay}
+}
+
+// missingPeriods returns the periods in which the storage lacks samples of a group.
+func (r *Report) missingPeriods(tenant, group string) (periods []compare.Period) {
+	for _, g := range r.Groups {
+		for _, f := range g.Findings {
+			if g.Tenant == tenant && g.Name == group && keepsGapOpen(f.Kind) {
+				periods = append(periods, untilScraped(compare.Period{From: f.From.UnixMilli(), To: f.To.UnixMilli()}, f.delay))
+			}
+		}
+	}
+	return periods
+}
+
+// Span returns the period that encloses all findings of these kinds, and whether there are any.
+func (r *Report) Span(kinds ...compare.Kind) (span compare.Period, found bool) {
+	for _, g := range r.Groups {
+		for _, f := range g.Findings {
+			if !slices.Contains(kinds, f.Kind) {
+				continue
+			}
+			p := compare.Period{From: f.From.UnixMilli(), To: f.To.UnixMilli()}
+			if found {
+				p = compare.Period{From: min(span.From, p.From), To: max(span.To, p.To)}
+			}
+			span, found = p, true
+		}
+	}
+	return span, found
+}
+
+// byCount returns the keys of a map, those with the highest counts first.
+func byCount(counts map[string]int) []string {
+	keys := make([]string, 0, len(counts))
+	for key := range counts {
+		keys = append(keys, key)
+	}
+	slices.SortFunc(keys, func(a, b string) int { return cmp.Or(counts[b]-counts[a], cmp.Compare(a, b)) })
+	return keys
+}
