@@ -3,18 +3,24 @@ package server
 import (
 	"context"
 	"fmt"
+	"math"
 	"net/http"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/api/proof"
 	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest"
 	"github.com/highlander-io/highlander/server/admin"
 	"github.com/highlander-io/highlander/server/admission"
+	"github.com/highlander-io/highlander/server/autoverify"
 	"github.com/highlander-io/highlander/server/disk"
+	"github.com/highlander-io/highlander/server/memlimit"
 	"github.com/highlander-io/highlander/server/status"
 	"github.com/highlander-io/highlander/server/uptime"
 	"github.com/highlander-io/highlander/wal"
@@ -184,4 +190,130 @@ func (s *Server) awaitsDeadline() bool {
 		}
 	}
 	return false
+}
+
+// child returns what the node needs to start verify or refill as a child process that talks to its admin socket.
+func (o *Options) child() autoverify.Child {
+	return autoverify.Child{Binary: o.Binary, Socket: api.AdminSocket(o.Config.Storage.Path)}
+}
+
+// runner returns the part that runs two commands automatically while this node leads: verify, which compares a storage
+// with the Prometheus servers, and refill, which restores missing samples from them. The Commit functions store the
+// progress of refills in the replicated state, so that the next leader can continue.
+func (s *Server) runner() *autoverify.Runner {
+	return &autoverify.Runner{
+		Facts: s.reporter.Unattended, Command: s.options.child().Run, Config: s.Config, Proofs: s.proofs(), Logger: s.logger,
+		CommitDestinationAttempts: func(ctx context.Context, a *fsm.DestinationAttempts) error {
+			return s.proposer().commit(ctx, a)
+		},
+	}
+}
+
+// proofs returns the keeper that stores the results of verify in the replicated state.
+func (s *Server) proofs() proof.Keeper {
+	return proof.Keeper{
+		State:           s.state,
+		TenantChangedAt: s.reporter.TenantChangedAt,
+		Commit:          func(ctx context.Context, p *fsm.Proof) error { return s.commitAtBaseLevel(ctx, p) },
+	}
+}
+
+// regroupBytes returns how much memory delivery may use now to regroup a backlog by series, which makes it smaller to
+// send.
+func (s *Server) regroupBytes() int64 {
+	budget := memlimit.Current()
+	return spareMemory(s.Config(), budget.Own, budget.Shared)
+}
+
+// spareMemory returns the memory that is left for regrouping a backlog by series. It reserves memory for the node
+// itself, for a burst of requests, and for finding samples that only a standby has (FillMaxBytes). own is this
+// process's memory limit, and shared is the memory of the machine or the systemd slice. If own exceeds shared, the node
+// has no limit of its own. It then takes at most a fifth of shared, because Prometheus may need most of it.
+func spareMemory(c *config.Config, own, shared int64) int64 {
+	const (
+		nodeBytes    = 192 * config.MiB
+		burstFactor  = 3 // until the garbage collector has freed the requests
+		machineShare = 5
+	)
+	requests := max(6*c.Web.MaxBodyBytes, 128*config.MiB)
+	reserved := int64(nodeBytes + burstFactor*requests + c.Sources.FillMaxBytes)
+	if own <= shared {
+		return max(own-reserved, 0)
+	}
+	return max(min(shared/machineShare, shared-reserved), 0)
+}
+
+// recentFrom returns the first entry that a witness keeps for `top` and the forecasts. It keeps none for them if room is
+// short, because the only snapshot at which the log can be cut may be above that entry.
+func (s *Server) recentFrom() uint64 {
+	if now := s.storage.State(); now.WALBytes > now.Capacity/2 {
+		return math.MaxUint64
+	}
+	return s.state.MarginStart()
+}
+
+// witnessDisk tells the watcher of the disk what this witness must keep. It is first used before the cluster is open.
+func (s *Server) witnessDisk() *disk.Witness {
+	return &disk.Witness{
+		KeptBytes: func() int64 {
+			if s.late.node == nil {
+				return 0
+			}
+			return s.log.BytesAfter(s.late.node.StoredIndex())
+		},
+		HeldBytes: func() int64 { return s.log.BytesAfter(s.state.HeldForCutoffs() - 1) },
+		StandsIn: func() bool {
+			return s.late.node != nil && s.late.node.HasLeadersView() && cluster.StandsIn(s.late.node.Nodes())
+		},
+		KeepsDelivered: s.keepsDelivered,
+	}
+}
+
+// keepsDelivered reports whether every destination has the first entry that this witness keeps for the full nodes.
+func (s *Server) keepsDelivered() bool {
+	first := max(s.late.node.StoredIndex()+1, s.log.Info().FirstIndex)
+	for _, d := range s.state.Destinations() {
+		d = d.WithoutReplay()
+		if lowest, _, _ := d.LowestCursor(); lowest.Cursor < first {
+			return false
+		}
+	}
+	return true
+}
+
+// needsStandbyCopies returns the function that tells a witness whether its copies of standbys' requests may be the only
+// ones. It returns nil on a full node.
+func (s *Server) needsStandbyCopies() func() bool {
+	if !s.Config().Node.Witness {
+		return nil
+	}
+	return func() bool { return s.storage.State().StandsIn }
+}
+
+// witnessUsualBytes is the storage.max_bytes for which a witness chooses the sizes of its segments, snapshots and
+// margin. Its real limit is for the absence of a full node, and would make its everyday log as large as a follower's.
+const witnessUsualBytes = 384 * config.MiB
+
+// sizedStorage returns the storage settings from which the sizes of the log's parts follow.
+func sizedStorage(c *config.Config) config.Storage {
+	storage := c.Storage
+	if c.Node.Witness {
+		storage.MaxBytes = min(storage.MaxBytes, witnessUsualBytes)
+	}
+	return storage
+}
+
+// DataPath has the settings that a node gives to ingest, the state machine and egress. It is for programs that run these
+// parts without a cluster, such as the simulator.
+type DataPath struct {
+	Ingest       ingest.Options
+	Margin       time.Duration // fsm.Options.Margin
+	Destinations []egress.Destination
+}
+
+// NewDataPath returns the settings that a node with this configuration gives to ingest, the state machine and egress,
+// for programs such as the simulator that run them without a cluster. Margin is how much of the recent log is kept for
+// a switch between the servers of an HA pair.
+func NewDataPath(c *config.Config) DataPath {
+	return DataPath{Ingest: ingestOptions(c), Margin: logMargin(c), Destinations: egressDestinations(c)}
 }

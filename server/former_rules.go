@@ -3,13 +3,19 @@ package server
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"log/slog"
+	"net/url"
 	"reflect"
+	"slices"
+	"time"
 
 	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/relabel"
 
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/internal/humanize"
 	"github.com/highlander-io/highlander/server/datadir"
 )
 
@@ -87,4 +93,95 @@ func findHandovers(c *config.Config, w *config.RemoteWrite, rules datadir.Rules)
 		found = append(found, egress.Handover{To: to.Name, Former: before.WriteRelabelConfigs, Taken: to.WriteRelabelConfigs})
 	}
 	return found
+}
+
+// transitMax is the age up to which a backlog is only what a healthy destination has in transit.
+const transitMax = 5 * time.Second
+
+// checkMovedSeries refuses a reload that would drop series from a backlog although their own destination is too new to
+// get it. That happens if the former rules do not apply, see formerRules: the backlog's destination gets another
+// account at the same time, or the newer destination loses its name.
+func (r *reloader) checkMovedSeries(next *config.Config) error {
+	running := r.config.Load()
+	for _, before := range running.RemoteWrite {
+		i := slices.IndexFunc(next.RemoteWrite, func(w config.RemoteWrite) bool { return w.Name == before.Name })
+		if i < 0 {
+			continue
+		}
+		if err := r.checkHandovers(&before, &next.RemoteWrite[i], next); err != nil {
+			return err
+		}
+		if running.AccountHash(&before) == next.AccountHash(&next.RemoteWrite[i]) {
+			continue
+		}
+		for k := range next.RemoteWrite {
+			from, to := &next.RemoteWrite[i], &next.RemoteWrite[k]
+			if k == i || !mayMoveSeries(&before, from, to) {
+				continue
+			}
+			if missed := r.backlogMissedBy(to.Name, from.Name); missed > transitMax {
+				return fmt.Errorf("%[1]s has a backlog of %[3]s that %[2]s will not get, and the changed write_relabel_configs "+
+					"of %[1]s could drop the series of %[2]s from it: keep the tenant, user and path of %[1]s until it has "+
+					"delivered that backlog", humanize.Name(from.Name), humanize.Name(to.Name), humanize.Duration(missed))
+			}
+		}
+	}
+	return nil
+}
+
+// checkHandovers refuses to remove or rename a destination while another one still delivers its earlier series, unless
+// that one's rules keep these series again.
+func (r *reloader) checkHandovers(before, after *config.RemoteWrite, next *config.Config) error {
+	for _, h := range findHandovers(r.config.Load(), before, r.rules.known[before.Name]) {
+		if slices.ContainsFunc(next.RemoteWrite, func(w config.RemoteWrite) bool { return w.Name == h.To }) {
+			continue
+		}
+		former, to := config.RemoteWrite{WriteRelabelConfigs: h.Former}, config.RemoteWrite{URL: after.URL, WriteRelabelConfigs: h.Taken}
+		if missed := r.backlogMissedBy(h.To, before.Name); missed > transitMax && mayMoveSeries(&former, after, &to) {
+			return fmt.Errorf("%[1]s has a backlog of %[3]s from before %[2]s was added, and would drop the series of %[2]s "+
+				"from it: keep %[2]s until %[1]s has delivered that backlog", humanize.Name(before.Name), humanize.Name(h.To), humanize.Duration(missed))
+		}
+	}
+	return nil
+}
+
+// backlogMissedBy returns the length of the part of from's backlog that is older than the destination to.
+func (r *reloader) backlogMissedBy(to, from string) (missed time.Duration) {
+	all := r.egress.Status()
+	if i := slices.IndexFunc(all, func(s egress.Status) bool { return s.Name == from }); i >= 0 {
+		missed = all[i].Oldest
+	}
+	d, isKnown := r.state.Destination(to)
+	if !isKnown {
+		return missed
+	}
+	return missed - max(r.options.Now().Sub(time.UnixMilli(d.Added)), 0)
+}
+
+// mayMoveSeries reports whether a destination's change from before to after concerns the series of another destination
+// of the same storage: it changes a filter on a label by which the other one chooses its series.
+func mayMoveSeries(before, after, other *config.RemoteWrite) bool {
+	return hostOf(other) == hostOf(after) && slices.ContainsFunc(other.WriteRelabelConfigs, func(chooses *relabel.Config) bool {
+		return chooses.Action == relabel.Keep && !slices.Equal(filtersOn(before, chooses), filtersOn(after, chooses))
+	})
+}
+
+// hostOf identifies a destination's storage. Its tenants may differ in the path.
+func hostOf(destination *config.RemoteWrite) string {
+	address, err := url.Parse(destination.URL)
+	if err != nil {
+		return destination.URL
+	}
+	return address.Host
+}
+
+// filtersOn describes the keep and drop rules of a destination that read a label which the rule like reads too.
+func filtersOn(destination *config.RemoteWrite, like *relabel.Config) (filters []string) {
+	for _, rule := range destination.WriteRelabelConfigs {
+		isFilter := rule.Action == relabel.Keep || rule.Action == relabel.Drop
+		if isFilter && slices.ContainsFunc(rule.SourceLabels, func(name model.LabelName) bool { return slices.Contains(like.SourceLabels, name) }) {
+			filters = append(filters, fmt.Sprint(rule.Action, rule.SourceLabels, rule.Regex.String()))
+		}
+	}
+	return filters
 }

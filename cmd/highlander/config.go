@@ -3,6 +3,10 @@ package main
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -10,6 +14,7 @@ import (
 
 	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 func configCommand(p *program) *cli.Command {
@@ -152,4 +157,163 @@ func showConfig(c *invocation) error {
 		}
 		fmt.Fprint(c.out, inForce.YAML)
 	})
+}
+
+func expandEnvFlag(category string) cli.Flag {
+	return &cli.BoolFlag{
+		Name: config.ExpandEnvFlag, Category: category,
+		Usage: "replace ${NAME} and ${NAME:-default} in the values of the file by environment variables",
+	}
+}
+
+// configFileFlags returns the flags with which a command finds a node by its configuration file.
+func configFileFlags() []cli.Flag {
+	return []cli.Flag{
+		&cli.StringFlag{Name: "config.file", Usage: "`FILE` the node's configuration, which names its data directory"},
+		expandEnvFlag(""),
+	}
+}
+
+// variablesOfFile returns the function that looks up variables in a configuration file, or nil without
+// --config.expand-env.
+func (c *invocation) variablesOfFile() (func(string) string, error) {
+	if on, err := c.flagIsOn(config.ExpandEnvFlag); err != nil || !on {
+		return nil, err
+	}
+	return c.getenv, nil
+}
+
+// dataDirOfFile returns the data directory of the node that runs with --config.file: the file's storage.path, or else
+// the directory that the systemd unit uses for that file, or else the default. It returns an empty string if no file is
+// given, or if the file is named only by an environment variable and does not lead to a node's data directory.
+func (c *invocation) dataDirOfFile() (string, error) {
+	file := c.flagValue("config.file")
+	if file == "" {
+		return "", nil
+	}
+	getenv, err := c.variablesOfFile()
+	if err != nil {
+		return "", err
+	}
+	dir, err := config.LoadStoragePath(file, getenv)
+	// The environment variable is meant for `run`, whose flags may name a different directory. So use it only if it
+	// leads to a directory that a node uses.
+	if !c.IsSet("config.file") && (err != nil || dir != "" && !isUsedByNode(dir)) {
+		return "", nil
+	}
+	if err != nil || dir != "" {
+		return dir, err
+	}
+	if dir = packagedDataDir(file); dir == "" && c.IsSet("config.file") {
+		dir = config.Default().Storage.Path // as for `run`; the packaged node on this machine is another one
+	}
+	return dir, nil
+}
+
+// packagedDataDir returns the data directory that the systemd units give to the node with this file: /var/lib/NAME for
+// /etc/highlander/NAME.yml, where NAME is highlander or highlander@INSTANCE. It returns an empty string for other
+// files, and for highlander.yml if its directory has no node's data.
+func packagedDataDir(file string) string {
+	file, _ = filepath.Abs(file) // Abs fails only if there is no working directory
+	name, isYAML := strings.CutSuffix(filepath.Base(file), ".yml")
+	isOfUnit := name == "highlander" || strings.HasPrefix(name, "highlander@")
+	if !isYAML || !isOfUnit || filepath.Dir(file) != filepath.Dir(packagedConfig) {
+		return ""
+	}
+	if dir := filepath.Join("/var/lib", name); name != "highlander" || isUsedByNode(dir) {
+		return dir
+	}
+	return ""
+}
+
+// nodeCommand matches the start of a suggested command that uses the admin socket and gives the same result on every
+// node. It excludes `status`, `doctor` and `config show`, because advice to run those is often about another node.
+var nodeCommand = regexp.MustCompile(
+	"^`highlander (?:(?:source|destination|dead-letter|gap) [a-z]+|cluster (?:status|remove|transfer-leadership)|refill|verify)")
+
+// withOwnFile adds this invocation's --config.file to the commands that sentence suggests in backquotes, so that they
+// reach the same node when they are pasted. It changes nothing if another flag names the node.
+func (c *invocation) withOwnFile(sentence string) string {
+	if !c.IsSet("config.file") || c.IsSet("url") || c.IsSet("storage.path") || c.IsSet("admin.socket") {
+		return sentence
+	}
+	flags := " --config.file " + humanize.ShellWord(c.String("config.file"))
+	if c.Bool(config.ExpandEnvFlag) {
+		flags += " --" + config.ExpandEnvFlag
+	}
+	return humanize.Spans.ReplaceAllStringFunc(sentence, func(span string) string {
+		return nodeCommand.ReplaceAllStringFunc(span, func(command string) string { return command + flags })
+	})
+}
+
+func reloadCommand(p *program) *cli.Command {
+	return &cli.Command{
+		Name: "reload", Usage: "make a node reload its configuration file",
+		Description: "The exit status is 0 if the whole file is in effect. It is 1 if the file is invalid, or if a change needs a\n" +
+			"restart. In a cluster, run this command on each node.",
+		Flags: adminFlags(), Action: p.action(reloadConfig),
+	}
+}
+
+func reloadConfig(c *invocation) error {
+	var result api.Reload
+	err := c.nodeClient().post(api.ReloadPath, struct{}{}, &result)
+	if err != nil {
+		return err
+	}
+	err = c.out.print(result, func() {
+		for _, warning := range result.Warnings {
+			fmt.Fprintf(c.errOut, "warning: %s\n", printable(warning))
+		}
+		switch {
+		case len(result.NeedsRestart) > 0:
+			c.say("Reloaded %s.", result.File)
+			c.say("Restart the node to apply %s. All other changes are in effect.", humanize.List(result.NeedsRestart))
+		case result.Changed == nil:
+			c.say("Reloaded %s.", result.File)
+		case *result.Changed:
+			c.say("Reloaded %s. The changes are in effect.", result.File)
+		default:
+			c.say("Reloaded %s. No setting in this file has changed.", result.File)
+		}
+	})
+	if err == nil && len(result.NeedsRestart) > 0 {
+		return errPrinted
+	}
+	return err
+}
+
+var (
+	// serviceVariable matches what Kubernetes sets in each pod for a Service whose name begins with highlander.
+	serviceVariable = regexp.MustCompile(`^\w+_(SERVICE_(HOST|PORT\w*)=|PORT_\d+_(TCP|UDP|SCTP)\w*=|PORT=(tcp|udp|sctp)://)`)
+	// balancerVariables are used by the HAProxy configurations in scripts/. HAProxy may share its environment with a
+	// node.
+	balancerVariables = []string{"HIGHLANDER_BIND", "HIGHLANDER_GROUP", "HIGHLANDER_TENANT"}
+)
+
+// variableWarnings returns a warning for each environment variable that starts with HIGHLANDER_
+// and has no effect. file is the configuration file, which may refer to additional variables.
+func (p *program) variableWarnings(file string) []string {
+	var known []string
+	for flag := range collectFlags(rootCommand(p.app())) {
+		known = append(known, config.EnvName(flag))
+	}
+	slices.Sort(known)
+	harmless := slices.Concat(known, balancerVariables)
+	var content []byte
+	if info, err := os.Stat(file); err == nil && info.Mode().IsRegular() { // a pipe can be read only once
+		content, _ = os.ReadFile(file) // its reader reports an error
+	}
+	var warnings []string
+	for _, variable := range slices.Sorted(slices.Values(p.environ())) {
+		name, value, _ := strings.Cut(variable, "=")
+		if !strings.HasPrefix(name, config.EnvName("")) || value == "" || slices.Contains(harmless, name) {
+			continue
+		}
+		isInFile := strings.Contains(string(content), "${"+name+"}") || strings.Contains(string(content), "${"+name+":-")
+		if !isInFile && !serviceVariable.MatchString(variable) {
+			warnings = append(warnings, fmt.Sprintf("the variable %s has no effect%s", printable(name), didYouMean("", name, known)))
+		}
+	}
+	return warnings
 }

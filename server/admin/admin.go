@@ -9,6 +9,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -28,6 +29,7 @@ import (
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest"
+	"github.com/highlander-io/highlander/server/admission"
 	"github.com/highlander-io/highlander/server/problems"
 	"github.com/highlander-io/highlander/server/status"
 	"github.com/highlander-io/highlander/server/uptime"
@@ -352,4 +354,96 @@ func (h *adminHandler) serveConfig(w http.ResponseWriter, _ *http.Request) {
 		}
 	}
 	api.Respond(w, http.StatusOK, inForce)
+}
+
+// routineBodyMax is large enough for the findings of hundreds of groups.
+const routineBodyMax = 4 << 20
+
+// routineHandler serves a request that verify or refill sends to the leader automatically. It decodes the JSON body,
+// calls run, and responds with the error or an empty object. Unlike an operator's command, the request is not logged.
+func routineHandler[T api.LeaseChange | proof.Run](run func(context.Context, T) error) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		var arguments T
+		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, routineBodyMax)).Decode(&arguments); err != nil {
+			respondError(w, fmt.Errorf("%w: %w", api.ErrBadInput, err))
+			return
+		}
+		if err := run(r.Context(), arguments); err != nil {
+			respondError(w, err)
+			return
+		}
+		api.Respond(w, http.StatusOK, struct{}{})
+	}
+}
+
+// catchUpTimeout bounds how long the response to a command waits for a follower that is behind.
+const catchUpTimeout = 2 * time.Second
+
+// catchUpWith waits until this follower has applied everything that is now in the leader's log. A follower lists gaps
+// and dead letters from its own state, so it would otherwise show the state from before the command. The command has
+// already succeeded, so a failure here only ends the wait.
+func (h *adminHandler) catchUpWith(ctx context.Context, leader string, transport http.RoundTripper) {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	address := url.URL{Scheme: "http", Host: leader, Path: "/v1/status"}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address.String(), http.NoBody)
+	if err != nil {
+		return
+	}
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return
+	}
+	defer response.Body.Close()
+	var document api.Document
+	if json.NewDecoder(response.Body).Decode(&document) != nil {
+		return
+	}
+	for {
+		changed := h.deps.State.Changed()
+		if h.deps.State.Applied() >= document.Storage.LastIndex {
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// serveSourceHistory responds with the switchovers of one group, which the status document has too.
+func (h *adminHandler) serveSourceHistory(w http.ResponseWriter, r *http.Request) {
+	tenant, name := r.URL.Query().Get("tenant"), r.URL.Query().Get("group")
+	for _, g := range h.deps.Reporter.Status(r.Context()).Groups {
+		if g.Tenant == tenant && g.Name == name {
+			api.Respond(w, http.StatusOK, g.Switchovers)
+			return
+		}
+	}
+	respondError(w, fmt.Errorf("%w group %q", fsm.ErrUnknown, name))
+}
+
+// checkStop returns an error unless the cluster can continue without a node, by default this one. It is not
+// forwarded to the leader, which may be the node that is about to stop.
+func (h *adminHandler) checkStop(ctx context.Context, a api.ClusterChange) (api.StopResult, error) {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	a.Node = cmp.Or(a.Node, h.deps.Identity().Name)
+	err := h.deps.Node.CheckStop(ctx, a.Node)
+	nodes := h.deps.Node.Nodes()
+	return api.StopResult{ClusterChange: a, IsLogFull: admission.IsFullWithout(nodes, a.Node), Witnesses: standIns(nodes, a.Node)}, err
+}
+
+// standIns returns the names of the witnesses that keep the log while the node with this name or UUID is stopped.
+func standIns(nodes []cluster.NodeStatus, stopped string) (names []string) {
+	for _, node := range nodes {
+		if node.IsWitness() && (node.Name == stopped || node.UUID == stopped) {
+			return nil
+		}
+		if node.IsWitness() && node.Reachable {
+			names = append(names, node.Name)
+		}
+	}
+	return names
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"go.yaml.in/yaml/v3"
@@ -18,6 +20,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest"
 	"github.com/highlander-io/highlander/internal/humanize"
+	"github.com/highlander-io/highlander/internal/periodic"
 )
 
 func (h *adminHandler) addLateRoutes(mux *http.ServeMux) {
@@ -201,4 +204,188 @@ func (h *adminHandler) checkLate(ctx context.Context, a api.LateCheck) (api.Late
 			a.Destination)
 	}
 	return result, nil
+}
+
+// Late samples can wait at their client, but live samples cannot, so late samples may use only part of the log. Their
+// backlog is also kept short, because the log must retain all live samples that were written after them.
+const (
+	lateLogShare     = 2 // the backlogs may fill the log, or max_backlog_bytes, divided by this number
+	lateBacklogShare = 8 // the late samples of one destination may fill the log divided by this number
+	lateBacklogMax   = 64 << 20
+)
+
+// lateRoom has the figures that decide whether late samples for a destination are accepted now. All sizes are in bytes.
+type lateRoom struct {
+	destination  string
+	logLimit     uint64
+	logNeeded    uint64 // by the backlogs of all destinations
+	backlog      uint64
+	backlogLimit uint64 // 0: none
+	lateBacklog  uint64
+	isGroupApart bool // the group's live samples wait in a lane of their own
+}
+
+// lateRoomAt collects the sizes that decide whether late samples of a group are accepted for d: the log's limit and how
+// much of it all backlogs need, d's backlog and its max_backlog_bytes, and the late samples that already wait for d. A
+// running replay does not count towards d's backlog. isGroupApart is set if the group has fallen behind at d, so that
+// its live samples wait in a lane.
+func (h *adminHandler) lateRoomAt(d *fsm.Destination, id fsm.GroupID) lateRoom {
+	limit, _ := h.deps.Reporter.LogLimit()
+	room := lateRoom{
+		destination: d.Name, logLimit: uint64(limit),
+		backlog: d.WithoutReplay().Backlog.Bytes, lateBacklog: d.Tenants[fsm.LateLane].Backlog.Bytes,
+	}
+	_, room.isGroupApart = d.LaneOf(id)
+	for _, bytes := range h.deps.State.LogUsage() {
+		room.logNeeded += bytes
+	}
+	if settings := h.settingsOf(d.Name); settings != nil {
+		room.backlogLimit = uint64(settings.MaxBacklogBytes)
+	}
+	return room
+}
+
+// whyFull returns why there is no room for late samples, or an empty string if there is room. A client can send late
+// samples again later, so they are refused long before the log or a backlog is full. They are also refused while the
+// group's live samples are behind in a lane (isGroupApart).
+func (r lateRoom) whyFull() string {
+	switch {
+	case r.logNeeded >= r.logLimit/lateLogShare:
+		return "backlogs fill half of the log, and the rest is reserved for live samples"
+	case r.backlogLimit > 0 && r.backlog >= r.backlogLimit/lateLogShare:
+		return fmt.Sprintf("the backlog of %s is at half of its max_backlog_bytes, and the rest is reserved for live samples",
+			r.destination)
+	case r.lateBacklog >= min(r.logLimit/lateBacklogShare, lateBacklogMax):
+		return fmt.Sprintf("earlier late samples are still waiting for delivery to %s", r.destination)
+	case r.isGroupApart: // late samples would wait for that lane and block those of all other groups
+		return fmt.Sprintf("%s is behind with the live samples of this group", r.destination)
+	}
+	return ""
+}
+
+// centralTimeout allows for a slow link, and for the central highlander's search of its log.
+const centralTimeout = 15 * time.Second
+
+// serveCentralBacklog asks a destination on behalf of verify and refill, which do not have its credentials.
+func (h *adminHandler) serveCentralBacklog(w http.ResponseWriter, r *http.Request) {
+	query := r.URL.Query()
+	d, err := h.findDestination(query.Get("destination"))
+	if err == nil && !h.deps.Ingest.Leads() {
+		err = api.ErrNoLeader
+	}
+	if err != nil {
+		respondError(w, err)
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), centralTimeout)
+	defer cancel()
+	periods := h.deps.Egress.CentralBacklog(ctx, d.Name, query.Get("tenant"))
+	api.Respond(w, http.StatusOK, api.CentralBacklog{Periods: periods})
+}
+
+// changeLease takes, renews or releases the lease of a refill run. If another run holds one of the groups, the error is
+// api.ErrUnavailable, so that the client waits and tries again.
+func (h *adminHandler) changeLease(ctx context.Context, a api.LeaseChange) error {
+	if !h.deps.Ingest.Leads() {
+		return api.ErrNoLeader
+	}
+	switch a.Op {
+	case api.LeaseTake:
+		err := h.deps.Leases.Take(ctx, a.Run, a.Groups)
+		if errors.Is(err, fsm.ErrInUse) {
+			return fmt.Errorf("%w: %w", api.ErrUnavailable, err)
+		}
+		return err
+	case api.LeaseRenew:
+		h.deps.Leases.Renew(a.Run)
+		return nil
+	case api.LeaseRelease:
+		return h.deps.Leases.Release(ctx, a.Run)
+	}
+	return fmt.Errorf("%w: op %q: expected take, renew or release", api.ErrBadInput, a.Op)
+}
+
+// ErrNotHeld means that a run has no lease, or has lost it. The result of its comparison may be out of date.
+var ErrNotHeld = errors.New("this refill does not hold the lease on its groups, and another one may have written to them: run it again")
+
+// LeaseKeeper manages the leases while its node is the leader.
+type LeaseKeeper struct {
+	Holders func() map[fsm.GroupID]string
+	Commit  func(context.Context, *fsm.LeaseOp) error
+	Now     func() time.Time
+
+	// order ensures that a batch admitted under a lease is written to the log before any command that changes the
+	// lease.
+	order sync.RWMutex
+
+	mu    sync.Mutex
+	heard map[string]time.Time // by run, the first tick since its last renewal
+}
+
+// Take gives a run the lease on all these groups, or returns fsm.ErrInUse if another run holds one of them. With no
+// groups, it releases the run's lease.
+func (k *LeaseKeeper) Take(ctx context.Context, run string, groups []fsm.GroupID) error {
+	holders := k.Holders()
+	for _, id := range groups {
+		if holders[id] != "" && holders[id] != run { // a waiting run must not fill the log or delay the holder
+			return fmt.Errorf("group %q is %w by another refill", id.Name, fsm.ErrInUse)
+		}
+	}
+	k.order.Lock()
+	defer k.order.Unlock()
+	return k.Commit(ctx, &fsm.LeaseOp{Run: run, Groups: groups, Time: k.Now().UnixMilli()})
+}
+
+// Release ends the lease of a run, if it has one.
+func (k *LeaseKeeper) Release(ctx context.Context, run string) error { return k.Take(ctx, run, nil) }
+
+// Renew records that a holder is alive. It deletes the time from which the holder's term is measured, so the term
+// starts again at the next tick. A renewal is not written to the log.
+func (k *LeaseKeeper) Renew(run string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	delete(k.heard, run)
+}
+
+// Admit calls write if the run may write to the group, and returns ErrNotHeld otherwise. A run that claims no lease,
+// such as that of a script, may write while nobody holds the group's lease.
+func (k *LeaseKeeper) Admit(group fsm.GroupID, run string, claimsLease bool, write func() error) error {
+	k.order.RLock()
+	defer k.order.RUnlock()
+	holder := k.Holders()[group]
+	if holder != run && (claimsLease || holder != "") {
+		return ErrNotHeld
+	}
+	return write()
+}
+
+// RunOnLeader releases expired leases until ctx is done. A new leader gives each holder a full api.LeaseTerm.
+func (k *LeaseKeeper) RunOnLeader(ctx context.Context) error {
+	k.mu.Lock()
+	clear(k.heard)
+	k.mu.Unlock()
+	for range periodic.Ticks(ctx, time.Second) {
+		for _, run := range k.findExpired() {
+			_ = k.Release(ctx, run) // after a failure it is still expired at the next tick
+		}
+	}
+	return nil
+}
+
+// findExpired returns the holders that have not renewed their lease for api.LeaseTerm. It starts the term of each
+// holder that is new or has renewed since the last call, and forgets the runs that no longer hold a lease.
+func (k *LeaseKeeper) findExpired() (runs []string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	now, heard := k.Now(), map[string]time.Time{}
+	for _, run := range k.Holders() {
+		heard[run] = cmp.Or(k.heard[run], now)
+	}
+	k.heard = heard
+	for run, at := range heard {
+		if now.Sub(at) >= api.LeaseTerm {
+			runs = append(runs, run)
+		}
+	}
+	return runs
 }

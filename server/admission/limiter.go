@@ -237,3 +237,92 @@ func (s Shares) Check(id fsm.GroupID) error {
 	}
 	return nil
 }
+
+// dropOldest drops the oldest part of the log if that can give all full nodes room again. It stops at the lowest cursor
+// of the destinations with `when_full: reject`, which must lose nothing. last describes the previous drop.
+func (l *Limiter) dropOldest(ctx context.Context, members []cluster.NodeStatus, last *lastDrop, now time.Time) {
+	if len(fullMembers(members)) == 0 {
+		return
+	}
+	limit := uint64(math.MaxUint64)
+	for _, d := range l.deps.State.Destinations() {
+		d = d.WithoutReplay()
+		if lowest, _, _ := d.LowestCursor(); !l.deps.Config().DropsOldest(d.Name) {
+			limit = min(limit, lowest.Cursor)
+		}
+	}
+	log := l.deps.Log.Info()
+	if !wouldDropHelp(members, log.Bytes-l.deps.Log.BytesAfter(limit), last.applied) {
+		return
+	}
+	if last.allowsNextDrop(log.FirstIndex, now) {
+		l.makeRoom(ctx, limit)
+		last.applied = l.deps.State.Applied()
+	}
+}
+
+// wouldDropHelp reports whether dropping up to droppable bytes can end the shortage of all full nodes. Writes resume
+// only then. The nodes must also have acted on the previous drop, at the index dropped, which may have been enough.
+func wouldDropHelp(members []cluster.NodeStatus, droppable int64, dropped uint64) bool {
+	return !slices.ContainsFunc(fullMembers(members), func(m cluster.NodeStatus) bool {
+		room := m.Info.Room
+		if room == nil {
+			return false // it has not been polled yet
+		}
+		if health := m.Health(); !health.HasCaughtUp || !health.HasRoom {
+			return true
+		}
+		return room.Shortfall > droppable || room.Compacted < dropped
+	})
+}
+
+// dropPatience is how long dropOldest waits for a compaction to free the space of the last drop.
+const dropPatience = 3 * compactionInterval
+
+// lastDrop describes the last time that batches were dropped because the log was full.
+type lastDrop struct {
+	first   uint64 // first index of the log at that time
+	at      time.Time
+	applied uint64 // an index at which the drop was applied
+}
+
+// allowsNextDrop reports whether batches may be dropped again, and if so, records that as the last drop. first is the
+// log's first index, which changes with a compaction. Dropped batches free space only when the log is compacted, so the
+// next drop waits for that. A compaction needs a snapshot, which may come much later. So after dropPatience, batches
+// are dropped again in any case.
+func (d *lastDrop) allowsNextDrop(first uint64, now time.Time) bool {
+	if first == d.first && now.Sub(d.at) < dropPatience {
+		return false
+	}
+	d.first = first
+	d.at = now
+	return true
+}
+
+// restartMax is how long a voter may be down and still be expected back, as after a reboot.
+const restartMax = 10 * time.Minute
+
+// downtime tracks for how long a voter has been down. A shrunk disk cannot be ignored meanwhile, and causes no drops, so
+// writes are rejected. That suits a restart, but with drop_oldest it must not last until a dead node is replaced.
+type downtime struct{ since time.Time }
+
+// apply returns the members as the rules for drops should see them. A shrunk disk that the cluster depends on counts as
+// an ordinary full one if most voters are short of space, or after restartMax.
+func (d *downtime) apply(members []cluster.NodeStatus, now time.Time) []cluster.NodeStatus {
+	isDown := func(m cluster.NodeStatus) bool { return m.Voter && !m.Reachable }
+	if d.since.IsZero() || !slices.ContainsFunc(members, isDown) {
+		d.since = now
+	}
+	mayWait := now.Sub(d.since) < restartMax && cluster.HasMajorityRoom(members)
+	if mayWait || SpareVoters(members) >= 0 {
+		return members
+	}
+	members = slices.Clone(members)
+	for i, m := range members {
+		if m.Info.Room != nil {
+			members[i].Info.Room = new(*m.Info.Room)
+			members[i].Info.Room.HasShrunk = false
+		}
+	}
+	return members
+}

@@ -285,3 +285,117 @@ func (b *builder) introduce(id fsm.GroupID, source string) {
 		b.switchOver(id, source, b.now)
 	}
 }
+
+// cursor advances a destination's cursor through the new log, up to the position that the old state recorded.
+type cursor struct {
+	old     fsm.Destination // with the indexes of the old log
+	next    fsm.CursorMove  // passes the batches since the last command
+	inHold  bool            // the batches of next are within a hold
+	apart   map[string]bool // keys of the lanes that have begun
+	letters uint64          // samples of dead letters that no command has counted yet
+}
+
+// newCursor returns the cursor with which the rebuild restores the progress of a destination. old is the destination in
+// the old state, and registered is the index of the entry that registers it in the new log, where the cursor starts. A
+// running replay is left out.
+func newCursor(old *fsm.Destination, registered uint64) *cursor {
+	c := &cursor{old: old.WithoutReplay(), next: newMove(old.Name, registered), apart: map[string]bool{}}
+	c.old.Holds = slices.Clone(old.Holds)
+	// The new log delivers in order from the first overtaken part on, so the samples that overtook it are sent again.
+	for _, part := range old.Overtaken() {
+		c.old.Cursor = min(c.old.Cursor, part.Cursor)
+	}
+	return c
+}
+
+// hasPassed reports whether the destination had finished with a batch of the old log. If the batch's group had a lane,
+// that lane must have passed it too.
+func (c *cursor) hasPassed(group fsm.GroupID, index uint64) bool {
+	key, _ := c.old.LaneOf(group)
+	return index <= min(c.old.Cursor, c.old.CursorOf(key))
+}
+
+// isHeld reports whether the batch at this index of the old log is within a hold, so that the new log must keep it for
+// a replay too.
+func (c *cursor) isHeld(index uint64) bool {
+	return slices.ContainsFunc(c.old.Holds, func(h fsm.Hold) bool { return span{h.From, h.To}.has(index) })
+}
+
+// takeHeld returns how many samples of the batch at this index of the old log count as refused for their age, and
+// subtracts them from the count of their hold. A hold records only how many samples were refused, and not which, so
+// they are attributed to its first batches.
+func (c *cursor) takeHeld(index, samples uint64) uint64 {
+	for i := range c.old.Holds {
+		if h := &c.old.Holds[i]; (span{h.From, h.To}).has(index) && h.Samples > 0 {
+			n := min(samples, h.Samples)
+			h.Samples -= n
+			return n
+		}
+	}
+	return 0
+}
+
+// writeGaps restores the list of gaps, and adds a gap for what the repair of this node has lost. It also restores each
+// group's usual scrape interval (GapWatch), by which later gaps are detected. It omits gaps without an ID, which are
+// provisional because their samples may still arrive. Below feature level 5, the state has no list of gaps.
+func (b *builder) writeGaps(loss datadir.Loss, node string) {
+	if b.old.level < fsm.Level5 {
+		return
+	}
+	gaps, _ := b.old.state.Gaps()
+	gaps = slices.DeleteFunc(gaps, func(g fsm.GapRecord) bool { return g.ID == 0 })
+	if loss.Entries > 0 {
+		gaps = append(gaps, loss.Gap(node))
+	}
+	for some := range slices.Chunk(gaps, fsm.GapsPerCommand) {
+		b.require(&fsm.GapOp{Op: fsm.OpAdd, Gaps: some, Time: b.now})
+	}
+	for _, g := range b.state.Groups() {
+		if watch, _ := b.old.state.GapWatch(g.ID); watch.Interval > 0 {
+			b.require(&watch)
+		}
+	}
+}
+
+// Late batches need no particular order, so undelivered ones are appended to the end of the new log, once for each
+// destination that has not received them.
+
+// keepLate saves an entry of the old log for writeLate if it is an undelivered late batch. It saves one copy for each
+// destination that the batch is meant for and that had not passed it. A destination without a lane for late batches had
+// received all of them up to known, the last index at which the old state is exact.
+func (b *builder) keepLate(index uint64, entry []byte) {
+	if kind, err := fsm.PeekKind(entry); err != nil || kind != fsm.KindLateBatch {
+		return
+	}
+	known := b.old.exactTo
+	if b.old.isExact {
+		known = b.old.state.Applied()
+	}
+	for _, c := range b.cursors {
+		passed := known // without a lane, the destination had received all late batches
+		if lane, waits := c.old.Tenants[fsm.LateLane]; waits {
+			passed = lane.Cursor
+		}
+		if index <= passed {
+			continue
+		}
+		_, command, err := fsm.Decode(slices.Clone(entry))
+		if late, isLate := command.(*fsm.LateBatch); err == nil && isLate && late.IsFor(c.old.Name) {
+			late.Destination = c.old.Name
+			late.RequestID = fsm.RequestID{} // the copy for another destination must not count as a duplicate
+			late.Closes = nil                // writeGaps restores the gap, which already accounts for this batch
+			b.late = append(b.late, late)
+		}
+	}
+}
+
+// writeLate appends the late batches that keepLate has saved.
+func (b *builder) writeLate() {
+	for i, late := range b.late {
+		if _, exists := b.state.Group(late.Group); !exists { // an empty Counters command creates the group
+			b.require(&fsm.Counters{Origin: reasonRepair, Seq: uint64(i + 1), Groups: []fsm.GroupCounters{{Group: late.Group}}, Time: b.now})
+		}
+		b.require(late)
+		b.batches++
+	}
+}

@@ -133,7 +133,7 @@ var ofVerify = []mutation{
 	},
 	{
 		name:     "an unattended refill repeats what was confirmed",
-		file:     "server/autoverify/gaps.go",
+		file:     "server/autoverify/schedule.go",
 		old:      `!record.HasSentAll && `,
 		new:      ``,
 		caughtBy: in("server/autoverify", "GapIsGivenUp"),
@@ -168,7 +168,7 @@ var ofVerify = []mutation{
 	},
 	{
 		name:     "a refill at one destination counts for another",
-		file:     "server/autoverify/gaps.go",
+		file:     "server/autoverify/schedule.go",
 		old:      `RefilledAt(groupOf(g), s.name)`,
 		new:      `RefilledAt(groupOf(g), "")`,
 		caughtBy: in("server/autoverify", "DestinationThatWasDownRefillsTheGapThatItInherits"),

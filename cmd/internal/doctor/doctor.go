@@ -14,8 +14,12 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
+	"fmt"
+	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/highlander-io/highlander/api"
@@ -108,4 +112,87 @@ func Run(ctx context.Context, in *Input) (found []Finding, isWrong bool) {
 		d.addFinding(problems[0].Severity, "the cluster has "+humanize.Count(len(problems), "problem"), "For more: highlander status")
 	}
 	return d.found, d.hasCriticalFinding()
+}
+
+// checkConfig reads the configuration and checks it without the network. It checks the file, completed by the running
+// node's flags, or else the configuration that the node reports. The later checks use the result, d.config.
+func (d *doctor) checkConfig() {
+	var err error
+	var warnings, more []config.Warning
+	running, _, errRunning := config.Parse([]byte(d.in.Config.InForce.YAML)) // the operator has not written this text, so its warnings are left out
+	if d.in.Config.LoadFile == nil {
+		d.config, err = running, errRunning
+	} else if d.config, warnings, err = d.in.Config.LoadFile(); err == nil {
+		d.addFlagsOfNode(&running)
+	}
+	if err == nil {
+		more, err = d.config.Check(d.in.Now)
+	}
+	for _, w := range append(warnings, more...) {
+		d.addFinding(api.Warning, w.String(), "")
+	}
+	if err == nil {
+		d.addFinding(Fine, "the configuration is valid: "+d.config.Summary(), "")
+		return
+	}
+	for text := range strings.SplitSeq(err.Error(), "\n") {
+		d.addFinding(api.Critical, text, "")
+	}
+}
+
+// addFlagsOfNode adds the settings that the running node gets from flags, and that a file often omits: its own address,
+// its role, its web configuration and some destinations.
+func (d *doctor) addFlagsOfNode(running *config.Config) {
+	d.config.Cluster.AdvertiseAddress = cmp.Or(d.config.Cluster.AdvertiseAddress, running.Cluster.AdvertiseAddress)
+	if running.Node.Witness {
+		d.config.Node.Witness = true
+		if len(d.config.Cluster.Join) == 0 { // a witness is invalid without it
+			d.config.Cluster.Join = running.Cluster.Join
+		}
+	}
+	if filepath.IsAbs(running.Web.ConfigFile) { // a relative path depends on the node's working directory
+		d.config.Web.ConfigFile = cmp.Or(d.config.Web.ConfigFile, running.Web.ConfigFile)
+	}
+	for _, r := range running.RemoteWrite {
+		isSame := func(other config.RemoteWrite) bool { return other.Name == r.Name }
+		if slices.Contains(d.byFlags, r.Name) && !slices.ContainsFunc(d.config.RemoteWrite, isSame) {
+			d.config.RemoteWrite = append(d.config.RemoteWrite, r)
+		}
+	}
+}
+
+// marginReserve is added to an interval for the time that a scrape needs to arrive.
+const marginReserve = time.Minute
+
+// defaultMarginCovers is the longest scrape interval for which the default margin leaves no longer step.
+const defaultMarginCovers = 2 * time.Minute
+
+// checkMargin compares standby.margin with the longest scrape interval that the leader has measured. The margin is how
+// far back a standby's samples are kept for a switchover. If a job is scraped much less often than that, a switchover
+// can leave a longer step between two of its scrapes.
+func (d *doctor) checkMargin() {
+	var slowest api.SlowestJob
+	var group string
+	for i := range d.in.Status.Groups {
+		if g := &d.in.Status.Groups[i]; g.SlowestJob.IntervalSeconds > slowest.IntervalSeconds {
+			slowest = g.SlowestJob
+			group = g.Name
+		}
+	}
+	interval, margin := time.Duration(slowest.IntervalSeconds)*time.Second, time.Duration(d.config.Standby.Margin)
+	if interval == 0 {
+		return
+	}
+	if margin > interval || interval <= defaultMarginCovers && d.config.Standby.Margin >= config.Default().Standby.Margin {
+		d.addFinding(Fine, fmt.Sprintf("standby.margin (%s) is enough for the longest scrape interval (%s)", exactly(margin), exactly(interval)), "")
+		return
+	}
+	limit := time.Duration(config.StandbyMarginMax)
+	action := fmt.Sprintf("Set standby.margin: %s on every node.", exactly(min(interval+marginReserve, limit)))
+	if interval >= limit {
+		action = fmt.Sprintf("standby.margin can be at most %s. Scrape this job more often if that matters.", exactly(limit))
+	}
+	d.addFinding(api.Warning, fmt.Sprintf("job %s of group %s is scraped every %s, but standby.margin is %s: "+
+		"a switchover can leave a longer step between two scrapes",
+		humanize.Name(slowest.Name), humanize.Name(group), exactly(interval), exactly(margin)), action)
 }
