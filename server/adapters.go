@@ -307,13 +307,11 @@ func sizedStorage(c *config.Config) config.Storage {
 // parts without a cluster, such as the simulator.
 type DataPath struct {
 	Ingest       ingest.Options
-	Margin       time.Duration // fsm.Options.Margin
+	Margin       time.Duration // how much of the recent log is kept for a switchover, see fsm.Options.Margin
 	Destinations []egress.Destination
 }
 
-// NewDataPath returns the settings that a node with this configuration gives to ingest, the state machine and egress,
-// for programs such as the simulator that run them without a cluster. Margin is how much of the recent log is kept for
-// a switch between the servers of an HA pair.
+// NewDataPath returns the settings of a node with this configuration.
 func NewDataPath(c *config.Config) DataPath {
 	return DataPath{Ingest: ingestOptions(c), Margin: logMargin(c), Destinations: egressDestinations(c)}
 }

@@ -5,28 +5,21 @@
 // Open (server.go) builds in that order, and notes after each step how to undo it. Run (run.go) starts everything, and stops it in order
 // when its context ends. Leadership is a context: while it lasts, lead runs the work of a leader. When it ends, lead waits for all of it.
 //
-// The parts of a node are packages below server, except text and api, which the tools use too. Each names
-// what it needs in its Deps, and imports only those above it in this list:
+// The parts of a node are packages, listed here in the order in which data passes them:
 //
-//	text, loop  numbers and durations for people; periodic work
-//	legacy      converts a data directory of release 0.1.0
-//	datadir     whether this build knows the format of a data directory
-//	memory      how much memory the process may use
-//	repair      rebuilds a damaged data directory
-//	api         the data that a node exchanges with the command line
-//	disk        how much room there is
-//	lease       one refill at a time writes to a group
-//	unattended  runs verify and refill as child processes, while this node leads
-//	gate        whether writes are accepted
-//	problems    a pure function from observations to problems
-//	status      collects the observations, and alone owns the result: status document, problems, metrics
-//	web, admin  the handlers of the web port and of admin commands
+//	start     logqueue, memlimit  keep logging from blocking, and the process within its memory
+//	          datadir             checks the data directory's format; datadir/legacy converts that of 0.1.0
+//	          repair              rebuilds a damaged data directory
+//	write     listener            connections, TLS and passwords
+//	          admission, disk     whether writes are accepted, and how much space the log has
+//	delivery  failover            hands the leadership over if only this node cannot accept or deliver samples
+//	          autoverify          runs verify and refill as child processes
+//	report    traffic, uptime     measure what the log receives, and record each destination's outages
+//	          status, problems    collect the observations, and derive the problems, status document and metrics
+//	          web, admin          serve them on the web port and the admin socket, and carry out commands
 //
-// Some parts need each other. late (adapters.go) binds them, and nothing is served before Run. These jobs are here:
-//
-//	reloader  reads the configuration file again; options.go translates it for each package
-//	upkeep    raises the feature level, and forgets destinations, while this node leads
-//	port      a package: listeners with a limited number of connections, TLS and passwords
+// Some parts need each other. late (adapters.go) binds them, and nothing is served before Run. This package itself
+// reloads the configuration (reloader), raises the feature level and forgets destinations (upkeep).
 //
 // Invariants:
 //

@@ -12,9 +12,6 @@ import (
 	"github.com/highlander-io/highlander/verify/compare"
 )
 
-// A filter with a typo matches nothing, which would look like "all is well". So commands check the names in their
-// filters.
-
 // checkGroupFilter returns an error if the cluster has no group (HA pair) with this tenant and name. Otherwise a filter
 // with a typo would match nothing, and look like "all is well". A nil tenant or name matches any.
 func checkGroupFilter(doc *api.Document, tenant, name *string) error {

@@ -1,11 +1,6 @@
-// Package admin carries out the admin commands. A follower forwards commands that change the replicated state to the
-// leader.
-//
-// # Terms
-//
-// See GLOSSARY.md for the shared terms. In this package:
-//
-//	live samples  samples that arrive from a source in the usual way, as opposed to late samples
+// Package admin serves the admin API, which the command line, verify and refill use. A follower forwards the commands
+// that change the replicated state to the leader. The leader also accepts a refill's late samples here. They may use
+// only the space that is not needed for live samples, which arrive from a source in the usual way.
 package admin
 
 import (

@@ -308,7 +308,8 @@ func (h *adminHandler) changeLease(ctx context.Context, a api.LeaseChange) error
 // ErrNotHeld means that a run has no lease, or has lost it. The result of its comparison may be out of date.
 var ErrNotHeld = errors.New("this refill does not hold the lease on its groups, and another one may have written to them: run it again")
 
-// LeaseKeeper manages the leases while its node is the leader.
+// LeaseKeeper ensures, on the leader, that only one refill at a time writes to a group. The replicated state records
+// who holds each lease. The keeper admits only the holder's batches, and releases a lease that is no longer renewed.
 type LeaseKeeper struct {
 	Holders func() map[fsm.GroupID]string
 	Commit  func(context.Context, *fsm.LeaseOp) error

@@ -2,15 +2,6 @@
 // verify.refill_gaps. Everything that determines which work is due is in the replicated state, so a new
 // leader continues where the previous one stopped.
 //
-//	facts.go       the inputs of the scheduling rules
-//	gaps.go        whether a gap is due, waiting or given up, and how an attempt is recorded
-//	schedule.go    when verify may run, and when it is overdue; package proof chooses the period to check
-//	runner.go      the leader's loop, with one worker per destination
-//	run_refill.go  refill runs for gaps
-//	run_verify.go  scheduled verify runs, and rechecks of open findings
-//	pause.go       backoff after runs that make no progress
-//	child.go       one command as a child process
-//
 // # Terms
 //
 // See GLOSSARY.md for the shared terms. In this package:

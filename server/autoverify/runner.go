@@ -47,7 +47,7 @@ func (r *Runner) RunOnLeader(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	workers := map[string]*worker{}
-	// Not loop.Ticks, whose first beat may come immediately. After a boot, the servers and the storage need time too.
+	// Not periodic.Ticks, whose first tick may come immediately. After a boot, the servers and the storage need time too.
 	ticks := time.Tick(checkEvery)
 	for {
 		select {

@@ -1,4 +1,5 @@
-// Package datadir finds out whether this build knows the format of a data directory, without writing into it.
+// Package datadir finds out whether this build knows the format of a data directory, without writing into it. It also
+// reads and writes the small JSON files in which a node notes what is not replicated.
 package datadir
 
 import (

@@ -5,9 +5,5 @@
 // at the same moment. Only differences between the nodes count, so an outage of the storage or of a shared link causes
 // neither a report nor a handover.
 //
-//	node.go      on every node: its credential files, its empty writes, and what it tells the other nodes
-//	survey.go    the results of a survey, and the rules that compare them
-//	leader.go    when the leader takes a survey, and what it does with the results
-//
 // server/DECISIONS.md has the reasons.
 package failover

@@ -1,10 +1,8 @@
 // Package repair builds a new data directory from what is left of a damaged one, for a node without a cluster.
 //
-//	read the newest intact snapshot and the intact entries ─▶ what was accepted, and who still needs it     survey.go
-//	write a new log: destinations, dead letters, the accepted batches, cursors, pins and weights            rebuild.go, cursors.go
-//	note which samples are missing, for the status                                                          loss.go
-//	move the old files aside, and the new ones in                                                           repair.go
-//	at the next start, add a configured destination that only a lost entry had named                        complete.go
+//	survey.go   reads the newest intact snapshot and the intact entries: what was accepted, who needs it, what is missing
+//	rebuild.go  writes a new log: destinations, dead letters, the accepted batches, cursors, pins and weights
+//	repair.go   swaps the files; at the next start, adds a configured destination that only a lost entry had named
 //
 // The log is rebuilt, not patched. Its commands depend on each other: after a lost batch no later cursor would add
 // up, and after a lost switchover the state would reject every later batch of the group. As a result, the counters

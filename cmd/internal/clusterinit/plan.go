@@ -1,3 +1,5 @@
+// Package clusterinit works out the configuration files of `cluster init`. It reads the folders of existing nodes, but
+// writes no files.
 package clusterinit
 
 import (

@@ -3,9 +3,9 @@
 //
 //	Convert        write the new files beside the old ones, then swap them       convert.go
 //	copyLog        which snapshot to begin with; replay the log, copy it         log.go
-//	translator     one old entry becomes one new entry                           entry.go, commands.go, requests.go
+//	translator     one old entry becomes one new entry                           entry.go
 //	convertState   the state of an old snapshot becomes a level 1 snapshot       state.go
-//	readSnapshots, readVote: the old files                                       files.go, scanner.go
+//	readSnapshots, readVote: the old files                                       files.go
 //
 // # Three nodes
 //
