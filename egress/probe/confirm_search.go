@@ -23,10 +23,10 @@ type search struct {
 	series  map[fsm.GroupID][]*testSeries
 }
 
-// newSearch returns a search for the samples of the test's series in batches of the log. It indexes the series by
+// newSearch returns a search for the samples of some series in batches of the log. It indexes the series by
 // group, so that the batches of other groups are not decoded.
-func (t *WindowTest) newSearch(series []*testSeries) *search {
-	s := &search{decoder: t.finder.Filter.NewDecoder(), series: map[fsm.GroupID][]*testSeries{}}
+func (f *Finder) newSearch(series []*testSeries) *search {
+	s := &search{decoder: f.Filter.NewDecoder(), series: map[fsm.GroupID][]*testSeries{}}
 	for _, r := range series {
 		id := r.sample.Group()
 		s.series[id] = append(s.series[id], r)
@@ -74,10 +74,16 @@ func (s *search) left() (list []*testSeries) {
 // references. Without it, a new leader would have to deliver part of the backlog before it had a reference that is old
 // enough to test the window.
 func (t *WindowTest) findOlderReferences(ctx context.Context, series []*testSeries) {
-	log, from := t.finder.Log, t.oldestReference()
-	length := min(log.State.Applied()-t.need.After, t.need.After) // looking back by the backlog's length saves all steps but one
-	s, decoded := t.newSearch(series), 0
-	for b, err := range log.Delivered(ctx, t.finder.Lane.Destination, t.need.After-length, t.need.After) {
+	// Looking back by the backlog's length saves all steps but one.
+	length := t.finder.Log.State.Applied() - t.need.After
+	t.claim.keepFoundInLog(series, t.finder.findOlder(ctx, series, t.need.After, length, t.oldestReference()))
+}
+
+// findOlder replaces the sample of each series by its oldest delivered one from the time from on. It reads the given
+// number of entries before the index limit, and returns the series that have no older sample there.
+func (f *Finder) findOlder(ctx context.Context, series []*testSeries, limit, entries uint64, from int64) []*testSeries {
+	s, decoded := f.newSearch(series), 0
+	for b, err := range f.Log.Delivered(ctx, f.Lane.Destination, limit-min(entries, limit), limit) {
 		if err != nil || len(s.series) == 0 || decoded > logSearchBytes { // the log may have been cut meanwhile
 			break
 		}
@@ -94,7 +100,7 @@ func (t *WindowTest) findOlderReferences(ctx context.Context, series []*testSeri
 			return true
 		})
 	}
-	t.claim.keepFoundInLog(series, s.left())
+	return s.left()
 }
 
 // keepFoundInLog keeps the older samples that a search of the log has found as references. It marks the database of
@@ -119,7 +125,7 @@ func (c *Claim) keepFoundInLog(series, notFound []*testSeries) {
 func (t *WindowTest) findFirstSteps(ctx context.Context, series []*testSeries) (ended []*testSeries, err error) {
 	upTo := t.need.Oldest + successorWithin.Milliseconds()
 	_, limit := t.need.Survey.Locate(t.need.Oldest, upTo)
-	s := t.newSearch(series)
+	s := t.finder.newSearch(series)
 	err = t.finder.forEachBatch(ctx, t.need.After, limit, func(b *backlog.Batch) bool {
 		s.visit(b, func(r *testSeries, at int64, sample func() *payload.Request) bool {
 			if at > r.newest && at <= upTo {
@@ -144,7 +150,7 @@ func (t *WindowTest) findSteps(ctx context.Context, series []*testSeries, upTo i
 		}
 		from := upTo - back.Milliseconds()
 		after, limit := t.need.Survey.Locate(from, to)
-		s := t.newSearch(series)
+		s := t.finder.newSearch(series)
 		err := t.finder.forEachBatch(ctx, max(after, t.need.After), limit, func(b *backlog.Batch) bool {
 			if b.Counts.MaxTime < from || b.Counts.MinTime > to {
 				return true

@@ -1,6 +1,7 @@
 package probe
 
 import (
+	"context"
 	"math"
 	"sync"
 	"time"
@@ -18,6 +19,8 @@ const (
 	acceptedTTL, refusedTTL, noResponseTTL = time.Hour, 5 * time.Minute, 30 * time.Second
 	// scoutPause is how long safe requests are not searched for a scout after a search has found none.
 	scoutPause = 5 * time.Second
+	// RepeatFromLog looks back by at most lookBackEntries and lookBackAge, which covers the usual scrape intervals.
+	lookBackEntries, lookBackAge = 1024, 90 * time.Second
 )
 
 // Repeats tracks for each tenant whether the destination accepts samples that it already has, and up to what age. That
@@ -47,6 +50,8 @@ type tenantRepeats struct {
 
 	isWanted bool // a repeat is due when a sample of the time dueAt is delivered
 	dueAt    int64
+	// maySearchLog is set until RepeatFromLog has searched for the repeat that is wanted.
+	maySearchLog bool
 	// scoutAgain is the time before which safe requests get no scout.
 	scoutAgain time.Time
 
@@ -174,6 +179,7 @@ func (r *Repeats) Want(tenant string) {
 	defer r.mu.Unlock()
 	if !t.isWanted {
 		t.sample = nil
+		t.maySearchLog = true
 	}
 	t.isWanted = true
 	t.dueAt = math.MinInt64
@@ -199,6 +205,7 @@ func (t *tenantRepeats) scheduleRepeatAfter(scout *Scout, id fsm.GroupID) {
 	}
 	t.isWanted = true
 	t.dueAt = scout.Newest
+	t.maySearchLog = false
 }
 
 // RecordDelivered learns from a request that the destination has stored. If a repeat is due, it returns the probe and
@@ -224,6 +231,33 @@ func (r *Repeats) RecordDelivered(request *payload.Request, scout *Scout, a clie
 		}
 	}
 	return nil, 0
+}
+
+// RepeatFromLog returns a wanted probe, with its age, without waiting for the next scrape: an older sample of the
+// reference's series, from the delivered part of the log. That scrape would be sent with all its labels. The newer
+// sample has just been delivered, so the result also holds for a storage that has lost its data in the outage.
+func (r *Repeats) RepeatFromLog(ctx context.Context, tenant string, f *Finder) (*payload.Request, time.Duration) {
+	t := r.lockTenant(tenant)
+	series := &testSeries{reference: t.reference}
+	isDue := r.mayLearn(t) && t.isWanted && t.maySearchLog && t.sample != nil
+	if isDue {
+		t.maySearchLog = false
+	}
+	r.mu.Unlock()
+	if !isDue {
+		return nil, 0
+	}
+	cursor, _, _ := f.Lane.Position(f.Log.State)
+	if len(f.findOlder(ctx, []*testSeries{series}, cursor, lookBackEntries, series.at-lookBackAge.Milliseconds())) > 0 {
+		return nil, 0
+	}
+	t = r.lockTenant(tenant)
+	defer r.mu.Unlock()
+	if !t.isWanted || t.dueAt != math.MinInt64 { // another request has got its probe meanwhile, or a scout waits for one
+		return nil, 0
+	}
+	t.isWanted = false
+	return series.repeat(), time.Duration(series.newest-series.at) * time.Millisecond
 }
 
 // RecordRepeat learns from the response to a repeated sample. Anything but a 2xx that confirms the sample counts as a
