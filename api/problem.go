@@ -24,6 +24,11 @@ type Problem struct {
 	Effect string `json:"effect,omitempty"`
 	// Retried is set for rejected requests whose sender keeps its samples.
 	Retried bool `json:"retried,omitempty"`
+	// Cause is equal for the problems of one kind that may be shown as one, and has no other meaning. A problem without
+	// a cause is never merged. Nodes up to 1.12.0 neither set it nor pass it on.
+	Cause string `json:"cause,omitempty"`
+	// ActionPerSubject is set if Action has a command for this subject only, which must be repeated for the others.
+	ActionPerSubject bool `json:"action_per_subject,omitempty"`
 }
 
 // Severities of a problem.
@@ -42,12 +47,7 @@ const (
 // These problem kinds have constants because other code treats them specially.
 const (
 	KindDiskShort      = "disk_short"
-	KindUnconfigured   = "destination_unconfigured"
+	KindDestinationGap = "destination_gap"
 	KindNoMajority     = "no_majority"
-	KindRejected       = "requests_rejected"
-	KindDropped        = "samples_dropped"
-	KindTooOld         = "samples_too_old"
 	KindWithoutStandby = "group_without_standby"
-	KindSourceTwice    = "source_twice"
-	KindSourceUnnamed  = "source_unnamed"
 )

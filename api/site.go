@@ -5,9 +5,6 @@ import (
 	"time"
 )
 
-// KindSiteSilent is the kind of the problem of a site that has stopped sending.
-const KindSiteSilent = "site_silent"
-
 // siteLagMax is how old a site's newest sample may be, beyond the usual pause between its requests.
 const siteLagMax = 5 * time.Minute
 

@@ -13,7 +13,12 @@ import (
 func TestOneCauseAtThirtyDestinationsIsOneProblem(t *testing.T) {
 	var doc api.Document
 	add := func(kind, subject, sentence string) {
-		doc.Problems = append(doc.Problems, api.Problem{Kind: kind, Subject: subject, Text: sentence, Since: testNow, Action: "Fix it."})
+		cause := "a"
+		if strings.HasSuffix(sentence, "403") {
+			cause = "b"
+		}
+		doc.Problems = append(doc.Problems,
+			api.Problem{Kind: kind, Subject: subject, Cause: cause, Text: sentence, Since: testNow, Action: "Fix it."})
 	}
 	for i := range 30 {
 		name := fmt.Sprintf("team-%c%c", 'a'+i/26, 'a'+i%26)
@@ -43,27 +48,4 @@ func TestOneCauseAtThirtyDestinationsIsOneProblem(t *testing.T) {
 	expect.Equal(t, "fits on a screen:\n"+out, strings.Count(out, "\n") <= 50, true)
 	_, out, _ = a.do("status", "--output", "json")
 	expect.Equal(t, "problems in JSON", strings.Count(out, `"destination_down"`), 31)
-}
-
-func TestProblemsWithDifferentAdviceStaySeparate(t *testing.T) {
-	var doc api.Document
-	for name, window := range map[string]string{"shop": "2h", "search": "11h"} {
-		doc.Destinations = append(doc.Destinations, api.DestinationStatus{Name: name, URL: "http://lts:9009/push"})
-		doc.Problems = append(doc.Problems, api.Problem{
-			Kind: api.KindTooOld, Subject: name, Text: name + " refuses old samples", Action: "Set the window to " + window + " or more.",
-		})
-	}
-	expect.Equal(t, "problems", len(doc.MergedProblems()), 2)
-}
-
-func TestGapsAndDropsOfManyDestinationsAreOneProblemEach(t *testing.T) {
-	var doc api.Document
-	for i, name := range []string{"shop", "search"} {
-		doc.Destinations = append(doc.Destinations, api.DestinationStatus{Name: name, URL: "http://lts:9009/push"})
-		advice := fmt.Sprintf("Run `highlander refill --gap %d`, or `highlander gap acknowledge --destination=%s`", 499+i, name)
-		doc.Problems = append(doc.Problems,
-			api.Problem{Kind: "destination_gap", Subject: name, Text: name + " has a gap", Action: advice},
-			api.Problem{Kind: api.KindDropped, Subject: name, Text: name + " has dropped samples", Detail: "duplicate " + name + "_total"})
-	}
-	expect.Equal(t, "problems", len(doc.MergedProblems()), 2)
 }

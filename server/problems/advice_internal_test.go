@@ -57,7 +57,7 @@ func TestOldCounterOfCustomBucketsIsNoProblem(t *testing.T) {
 	l := healthy()
 	state := []fsm.Destination{{Name: l.Destinations[0].Name, Dropped: map[string]uint64{"custom_buckets": 400}}}
 	l.Drops = DropCounts(nil).Update(state, l.Now).Update(state, l.Now)
-	expect.Equal(t, "problems", len(problemsOfKind(l, api.KindDropped)), 0)
+	expect.Equal(t, "problems", len(problemsOfKind(l, "samples_dropped")), 0)
 }
 
 func TestBacklogIsComparedWithTheSmallestNode(t *testing.T) {

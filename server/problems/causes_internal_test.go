@@ -58,7 +58,7 @@ func TestNoDropIsCalledNoLoss(t *testing.T) {
 			l.Now = l.Now.Add(time.Minute)
 			l.Drops = l.Drops.Update([]fsm.Destination{{Name: "lts", Dropped: dropped}}, l.Now)
 		}
-		kinds := []kind{{name: api.KindDropped, find: findSamplesDropped}, {name: api.KindTooOld, find: findSamplesTooOld}}
+		kinds := []kind{{name: "samples_dropped", find: findSamplesDropped}, {name: "samples_too_old", find: findSamplesTooOld}}
 		doc := api.Document{Gaps: api.SummarizeGaps(nil, 1, l.Now)}
 		isFiltered := reason == egress.DroppedRelabel || reason == egress.DroppedDisabled
 		isAskedFor := isFiltered || reason == egress.DroppedSkipped || reason == fsm.DroppedPurged

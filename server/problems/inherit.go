@@ -19,7 +19,7 @@ func (p *List) Inherit(now time.Time) {
 }
 
 // WithInherited returns found plus the inherited problems. A problem that this leader has found itself no longer counts
-// as inherited. An inherited problem stays for its kind's foundAfter, and gets a note that it is not confirmed.
+// as inherited. An inherited problem stays for its kind's FoundAfter, and gets a note that it is not confirmed.
 func (p *List) WithInherited(found []api.Problem, now time.Time) []api.Problem {
 	for i := range found {
 		if k := p.known[idOf(&found[i])]; k != nil {
@@ -41,5 +41,5 @@ func (p *List) WithInherited(found []api.Problem, now time.Time) []api.Problem {
 
 // isUnconfirmed reports whether a problem is in the list only because an earlier leader has found it.
 func (k *knownProblem) isUnconfirmed(now time.Time) bool {
-	return now.Sub(k.inherited).Abs() < kindNamed(k.Kind).foundAfter
+	return now.Sub(k.inherited).Abs() < k.Traits().FoundAfter
 }

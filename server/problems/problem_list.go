@@ -116,7 +116,7 @@ func (p *List) LogChanges(logger *slog.Logger, now time.Time, isHealthy func(sub
 			}
 			lasted := k.last.Sub(k.Since).Round(time.Second)
 			text := fmt.Sprintf("resolved after %s: %s", lasted, k.Text)
-			if ended := kindNamed(k.Kind).ended; ended != "" && isHealthy(k.Subject) {
+			if ended := k.Traits().Ended; ended != "" && isHealthy(k.Subject) {
 				text = fmt.Sprintf(ended+" after %s", k.Subject, lasted)
 			}
 			p.history.addEvent(Event{At: k.last, Text: text})

@@ -18,97 +18,82 @@ import (
 	"github.com/highlander-io/highlander/server/listener"
 )
 
-// kind is one kind of problem. To add a kind, write its find function, add it to one of the lists below, and give it
-// api.Traits. find leaves a problem's Kind and Severity empty. It sets Since only if the problem began before it first
-// appears in the list.
+// kind is a kind of problem with its rule. Its properties are in its row of api.Traits. find leaves a problem's Kind and
+// Severity empty. It sets Since only if the problem began before it first appears in the list.
 type kind struct {
 	name string
 	find func(l *Observation, report func(api.Problem))
-	// ended is the format of the log message for a problem that ends because its node or destination works again. If it
-	// ends for another reason, such as the removal of the node, the log repeats the problem's text.
-	ended string
-	// foundAfter is how long a new leader must watch requests to find the problem, with the default settings. Until then
-	// it keeps the previous leader's problem.
-	foundAfter time.Duration
 }
 
 var (
 	// nodeProblems are the kinds that each node finds for itself.
 	nodeProblems = []kind{
-		{name: "certificate_expires", find: findCertificateExpires},
-		{name: "certificate_unusable", find: findCertificateUnusable},
-		{name: api.KindDiskShort, find: findDiskShort, ended: "the log of %s has room again"},
-		{name: "disk_slow", find: findDiskSlow},
-		{name: "join_unconfigured", find: findJoinUnconfigured},
-		{name: kindCannotDeliver, find: findCannotDeliver, foundAfter: 45 * time.Second},
-		{name: "node_outdated", find: findNodeOutdated},
-		{name: "reload_failed", find: findReloadFailed, ended: "%s has reloaded its configuration file"},
-		{name: "repair_lost_samples", find: findRepairLostSamples},
-		{name: api.KindRejected, find: findRequestsRejected},
-		{name: kindRestart, find: findRestartNeeded},
-		{name: "storage_path_overridden", find: findStoragePathOverridden},
+		{"certificate_expires", findCertificateExpires},
+		{"certificate_unusable", findCertificateUnusable},
+		{api.KindDiskShort, findDiskShort},
+		{"disk_slow", findDiskSlow},
+		{"join_unconfigured", findJoinUnconfigured},
+		{kindCannotDeliver, findCannotDeliver},
+		{"node_outdated", findNodeOutdated},
+		{"reload_failed", findReloadFailed},
+		{"repair_lost_samples", findRepairLostSamples},
+		{"requests_rejected", findRequestsRejected},
+		{"restart_needed", findRestartNeeded},
+		{"storage_path_overridden", findStoragePathOverridden},
 	}
 	// clusterProblems are the kinds that the leader finds in the cluster.
 	clusterProblems = []kind{
-		{name: "clock_differs", find: findClockDiffers},
-		{name: "cluster_split", find: findClusterSplit},
-		{name: "configuration_differs", find: findConfigurationDiffers},
-		{name: "counters_differ", find: findCountersDiffer},
-		{name: "destination_behind", find: findDestinationBehind, ended: "%s is keeping up again"},
-		{name: "destination_blocked", find: findDestinationBlocked, ended: "%s accepts samples again"},
-		{name: "destination_down", find: findDestinationDown, ended: "%s accepts samples again"},
-		{name: "destination_gap", find: findDestinationGap},
-		{name: api.KindUnconfigured, find: findDestinationUnconfigured},
-		{name: "elections_frequent", find: findElectionsFrequent},
-		{name: "feature_level_held", find: findLevelHeld},
-		{name: "fills_limited", find: findFillsLimited, foundAfter: 2 * time.Minute},
-		{name: "gap_given_up", find: findGapGivenUp},
-		{name: "group_gap", find: findGroupGap},
-		{name: "group_lacks_up", find: findGroupLacksUp, foundAfter: 3 * time.Minute},
-		{name: api.KindWithoutStandby, find: findGroupWithoutStandby},
-		{name: "leader_overloaded", find: findLeaderOverloaded},
-		{name: "node_behind", find: findNodeBehind, ended: "%s has caught up"},
-		{name: "node_down", find: findNodeDown, ended: "%s is back"},
-		{name: "paths_differ", find: findPathsDiffer, foundAfter: 5 * time.Minute},
-		{name: "path_silent", find: findPathSilent},
-		{name: api.KindDropped, find: findSamplesDropped},
-		{name: api.KindTooOld, find: findSamplesTooOld},
-		{name: "sender_option_ignored", find: findSenderOptionIgnored, foundAfter: 2 * time.Minute},
-		{name: "series_merged", find: findSeriesMerged, foundAfter: 5 * time.Minute},
-		{name: "series_refused", find: findSeriesRefused, foundAfter: 2 * time.Minute},
-		{name: "share_used_up", find: findShareUsedUp, ended: "the log has room for %s again"},
-		{name: api.KindSiteSilent, find: findSiteSilent},
-		{name: "source_behind", find: findSourceBehind, foundAfter: time.Minute},
-		{name: "source_partial", find: findSourcePartial, foundAfter: 6 * time.Minute},
-		{name: api.KindSourceTwice, find: findSourceTwice, foundAfter: ingest.NameConflictsAfter},
-		{name: api.KindSourceUnnamed, find: findSourceUnnamed, foundAfter: ingest.NameConflictsAfter},
-		{name: "sources_differ", find: findSourcesDiffer, foundAfter: 4 * time.Minute},
-		{name: "sources_limited", find: findSourcesLimited, foundAfter: time.Minute},
-		{name: "standby_withheld", find: findStandbyWithheld, foundAfter: 7 * time.Minute},
-		{name: "stream_deduplication", find: findStreamDeduplication, foundAfter: 2 * time.Minute},
-		{name: "tenant_overridden", find: findTenantOverridden, foundAfter: 2 * time.Minute},
-		{name: "tenant_refused", find: findTenantRefused, foundAfter: time.Minute},
-		{name: "too_few_full_nodes", find: findTooFewFullNodes},
-		{name: "verify_findings", find: findVerifyFindings},
-		{name: "verify_overdue", find: findVerifyOverdue},
-		{name: "window_differs", find: findWindowDiffers, foundAfter: 2 * time.Minute},
-		{name: "regrouping_limited", find: findRegroupingLimited, foundAfter: 2 * time.Minute},
+		{"clock_differs", findClockDiffers},
+		{"cluster_split", findClusterSplit},
+		{"configuration_differs", findConfigurationDiffers},
+		{"counters_differ", findCountersDiffer},
+		{"destination_behind", findDestinationBehind},
+		{"destination_blocked", findDestinationBlocked},
+		{"destination_down", findDestinationDown},
+		{api.KindDestinationGap, findDestinationGap},
+		{"destination_unconfigured", findDestinationUnconfigured},
+		{"elections_frequent", findElectionsFrequent},
+		{"feature_level_held", findLevelHeld},
+		{"fills_limited", findFillsLimited},
+		{"gap_given_up", findGapGivenUp},
+		{"group_gap", findGroupGap},
+		{"group_lacks_up", findGroupLacksUp},
+		{api.KindWithoutStandby, findGroupWithoutStandby},
+		{"leader_overloaded", findLeaderOverloaded},
+		{"node_behind", findNodeBehind},
+		{"node_down", findNodeDown},
+		{"paths_differ", findPathsDiffer},
+		{"path_silent", findPathSilent},
+		{"samples_dropped", findSamplesDropped},
+		{"samples_too_old", findSamplesTooOld},
+		{"sender_option_ignored", findSenderOptionIgnored},
+		{"series_merged", findSeriesMerged},
+		{"series_refused", findSeriesRefused},
+		{"share_used_up", findShareUsedUp},
+		{"site_silent", findSiteSilent},
+		{"source_behind", findSourceBehind},
+		{"source_partial", findSourcePartial},
+		{"source_twice", findSourceTwice},
+		{"source_unnamed", findSourceUnnamed},
+		{"sources_differ", findSourcesDiffer},
+		{"sources_limited", findSourcesLimited},
+		{"standby_withheld", findStandbyWithheld},
+		{"stream_deduplication", findStreamDeduplication},
+		{"tenant_overridden", findTenantOverridden},
+		{"tenant_refused", findTenantRefused},
+		{"too_few_full_nodes", findTooFewFullNodes},
+		{"verify_findings", findVerifyFindings},
+		{"verify_overdue", findVerifyOverdue},
+		{"window_differs", findWindowDiffers},
+		{"regrouping_limited", findRegroupingLimited},
 	}
 	// leaderlessProblems are the kinds that a node without a leader finds.
 	leaderlessProblems = []kind{
-		{name: api.KindNoMajority, find: findNoMajority, ended: "%s has a leader again"},
+		{api.KindNoMajority, findNoMajority},
 	}
 )
 
 var allProblems = slices.Concat(nodeProblems, clusterProblems, leaderlessProblems)
-
-// kindNamed returns the zero kind for a name that only another version knows.
-func kindNamed(name string) kind {
-	if i := slices.IndexFunc(allProblems, func(k kind) bool { return k.name == name }); i >= 0 {
-		return allProblems[i]
-	}
-	return kind{}
-}
 
 // Observation is a snapshot of the facts from which problems are detected.
 type Observation struct {
@@ -219,7 +204,6 @@ func (l *Observation) findProblems(kinds []kind) (found []api.Problem) {
 			if p.Effect != "" {
 				p.Severity = api.Critical
 			}
-			p.Action = l.amendAction(&p)
 			found = append(found, p)
 		})
 	}

@@ -107,14 +107,14 @@ func reportDisorderedTargets(l *Observation, report func(api.Problem)) {
 		if f.DisorderedTargets == 0 {
 			continue
 		}
+		action := fmt.Sprintf("Synchronize the clocks of the group's servers with an NTP service such as chrony, or raise "+
+			"standby.clock_skew_guard (%s) above their difference. If the servers scrape different targets under the same "+
+			"name, such as localhost, give those targets different instance labels.", l.Config.Standby.ClockSkewGuard)
 		report(api.Problem{
-			Subject: SubjectOf(f.Group, ""),
+			Subject: SubjectOf(f.Group, ""), Action: l.restartFirst("standby.clock_skew_guard", action),
 			Text: fmt.Sprintf("Targets%s in %s get no fills: the sources' counters contradict their timestamps",
 				jobsText(f.DisorderedJobs), GroupText(f.Group)),
 			Detail: fmt.Sprintf("%s. The current source's samples are all stored.", humanize.Count(f.DisorderedTargets, "target")),
-			Action: fmt.Sprintf("Synchronize the clocks of the group's servers with an NTP service such as chrony, or raise "+
-				"standby.clock_skew_guard (%s) above their difference. If the servers scrape different targets under the same "+
-				"name, such as localhost, give those targets different instance labels.", l.Config.Standby.ClockSkewGuard),
 		})
 	}
 }

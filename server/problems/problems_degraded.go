@@ -67,20 +67,21 @@ const kindCannotDeliver = "node_cannot_deliver"
 // findCannotDeliver reports followers that could not deliver as the leader. A follower reports its own unreadable files.
 // The leader reports the followers that have failed a test write. Its own failures show as those of the destination.
 func findCannotDeliver(l *Observation, report func(api.Problem)) {
-	describe := func(node, destination, cause, action string) api.Problem {
+	describe := func(node, destination, cause, detail, action string) api.Problem {
 		return api.Problem{
-			Subject: destination + " on " + node, Action: action, Detail: humanize.Capitalize(cause) + ".",
+			Subject: destination + " on " + node, Cause: cause, Action: action, Detail: humanize.Capitalize(detail) + ".",
 			Text: fmt.Sprintf("%s could not deliver to %s if it became the leader", node, destination),
 		}
 	}
 	if !l.leads() && len(l.Members) > 1 {
-		for destination, cause := range l.UnreadableFiles {
-			report(describe(l.Self, destination, "it cannot read a file: "+cause,
+		for destination, err := range l.UnreadableFiles {
+			report(describe(l.Self, destination, causeOf("file", l.commonPart(err, destination)), "it cannot read a file: "+err,
 				fmt.Sprintf("Copy the file to %s, and make it readable for the node's user.", l.Self)))
 		}
 	}
 	for _, f := range l.AccessFaults {
-		p := describe(f.Node, f.Destination, fmt.Sprintf("a test write succeeds from %s, but fails from %s: %s", l.Self, f.Node, f.Error),
+		p := describe(f.Node, f.Destination, causeOf("test_write", l.commonPart(f.Error, f.Destination)),
+			fmt.Sprintf("a test write succeeds from %s, but fails from %s: %s", l.Self, f.Node, f.Error),
 			fmt.Sprintf("Compare the credential files, firewall rules and DNS settings of %s with those of %s.", f.Node, l.Self))
 		isSame := func(own api.Problem) bool { return own.Kind == kindCannotDeliver && own.Subject == p.Subject }
 		if !slices.ContainsFunc(ReadReports(l.Members)[f.Node].Problems, isSame) {

@@ -33,7 +33,11 @@ func findFailingDestinations(state, sentence, action string) func(*Observation, 
 				continue // certificate_unusable names the cause, which is not at the storage
 			}
 			if _, known := l.Registered[d.Name]; known && d.Configured && d.State == state && l.Now.Sub(d.Since) >= failingAfter {
-				report(api.Problem{Subject: d.Name, Since: d.Since, Detail: l.backlogText(d.Name), Text: fmt.Sprintf(sentence, d.Name, d.Error), Action: action + l.loginAdvice(d.Name)})
+				login := l.loginAdvice(d.Name)
+				report(api.Problem{
+					Subject: d.Name, Since: d.Since, Cause: causeOf("error", l.commonPart(d.Error, d.Name), fmt.Sprint(login != "")),
+					Text: fmt.Sprintf(sentence, d.Name, d.Error), Detail: l.backlogText(d.Name), Action: action + login,
+				})
 			}
 		}
 	}
@@ -123,7 +127,9 @@ func (l *Observation) describeSlowDelivery(d egress.Status) api.Problem {
 		Text:   fmt.Sprintf("%s accepts samples more slowly than they arrive: it is %s behind", d.Name, humanize.Duration(d.Oldest)),
 		Action: "Make the storage faster, or raise queue_config.max_shards and reload.",
 	}
+	situation := "slow_storage"
 	if d.IsLinkFull || d.Cuts > 0 {
+		situation = "slow_link"
 		p.Text = fmt.Sprintf("The link to %s is too slow for the incoming samples (%s): it is %s behind",
 			d.Name, cmp.Or(l.Deliveries[d.Name].LinkText(), "speed unknown"), humanize.Duration(d.Oldest))
 		p.Action = "Check the link and queue_config.max_bytes_per_second. If the link can carry more, the storage is slow to respond. " +
@@ -132,15 +138,18 @@ func (l *Observation) describeSlowDelivery(d egress.Status) api.Problem {
 	// After an outage of 13 minutes, even a fast storage has a larger backlog than five minutes ago for a while.
 	isJustBack := l.Now.Sub(d.Since) < behindAfter
 	if isJustBack && !l.Past.backlogHasGrownSince(d.Name, l.Registered[d.Name].Backlog.Samples, d.Since) {
+		situation, p.ActionPerSubject = "resumed", true
 		p.Text = fmt.Sprintf("Delivery to %s has resumed, but it is still %s behind", d.Name, humanize.Duration(d.Oldest))
 		p.Action = fmt.Sprintf("Wait while it catches up. If delivery keeps failing, "+
 			"`highlander destination history %s` lists the outages.", humanize.Arguments(d.Name))
 	}
-	if d.Repeats == egress.RepeatsRefused {
+	needsWindow, ageAdvice := d.Repeats == egress.RepeatsRefused, unrecognizedAgeAdvice(&d)
+	if needsWindow {
 		p.Action += " " + api.WindowAdvice
 	}
-	p.Action = unrecognizedAgeAdvice(&d) + p.Action
+	p.Action, p.Cause = ageAdvice+p.Action, causeOf(situation, fmt.Sprint(needsWindow, ageAdvice != ""))
 	if d.IsBacklogTooOld {
+		p.Cause, p.ActionPerSubject = causeOf("too_old", fmt.Sprint(windowHours(d.Oldest))), false
 		p.Text = fmt.Sprintf("New samples for %s are waiting behind samples that it refuses as too old: it is %s behind",
 			d.Name, humanize.Duration(d.Oldest))
 		p.Action = windowAdvice(l.Now, l.Now.Add(-d.Oldest)) + " To drop the old samples instead, set sample_age_limit."
@@ -160,7 +169,7 @@ func findDestinationBehind(l *Observation, report func(api.Problem)) {
 		}
 		report(api.Problem{
 			Effect: api.WritesRejected, Subject: over.Destination, Detail: l.backlogText(over.Destination),
-			Text: "Writes are rejected: " + over.String(),
+			Text: "Writes are rejected: " + over.String(), Cause: causeOf("backlog_limit"),
 			Action: "Fix the destination, or raise its max_backlog_bytes and reload. " +
 				"If losing its samples is acceptable, set `when_full: drop_oldest` for it instead.",
 		})
@@ -170,7 +179,7 @@ func findDestinationBehind(l *Observation, report func(api.Problem)) {
 		case full[d.Name] || d.Oldest-d.Deadline < behindAfter:
 		case d.State == egress.Paused:
 			report(api.Problem{
-				Subject: d.Name, Detail: l.backlogText(d.Name),
+				Subject: d.Name, Detail: l.backlogText(d.Name), Cause: causeOf("paused"), ActionPerSubject: true,
 				Text:   fmt.Sprintf("%s is paused: it is %s behind", d.Name, humanize.Duration(d.Oldest)),
 				Action: fmt.Sprintf("When the storage is ready: `highlander destination resume %s`", humanize.Arguments(d.Name)),
 			})

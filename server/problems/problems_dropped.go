@@ -105,6 +105,7 @@ type dropProblem struct {
 	reason, effect string
 	after          time.Duration // how long samples must be dropped to be a problem
 	text, action   string        // text is a format for the name of the destination
+	key            string        // the key that action advises to raise, if that may need a restart
 }
 
 // dropProblems is sorted by severity, the worst reason first.
@@ -112,6 +113,7 @@ var dropProblems = []dropProblem{
 	{
 		reason: egress.DroppedFull, effect: api.DataLost, text: "The oldest samples for %s were dropped to make room: they are lost",
 		action: "Increase the storage's throughput. Or raise the limit that was reached: max_backlog_bytes or storage.max_bytes.",
+		key:    "storage.max_bytes",
 	}, {
 		reason: egress.DroppedUnsendable, text: "Samples for %s were dropped, because they are damaged or too large to convert",
 		action: "The leader's log says which. If a histogram has too many buckets, drop it with write_relabel_configs. " +
@@ -125,9 +127,11 @@ var dropProblems = []dropProblem{
 	}, {
 		reason: fsm.DroppedTrimmed, text: "Dead letters of %s were dropped to make room for newer ones",
 		action: refusedAdvice + " To keep more of them, raise storage.dead_letter_max_bytes and restart.",
+		key:    "storage.dead_letter_max_bytes",
 	}, {
 		reason: fsm.DroppedReplayNoRoom, text: "A replay to %s was aborted to make room in the log",
 		action: "Increase the storage's throughput, or raise storage.max_bytes. Then replay the samples that are still in the log.",
+		key:    "storage.max_bytes",
 	}, {
 		reason: "duplicate", text: "%s has refused samples as duplicates: it has different values for the same series and timestamps",
 		action: "The storage's log names the series. Usually two groups or two targets send the same labels, or " +
@@ -164,7 +168,8 @@ func findSamplesDropped(l *Observation, report func(api.Problem)) {
 func (l *Observation) describeWorstDrop(destination string) (api.Problem, bool) {
 	for _, drop := range slices.Concat(dropProblems, l.unexplainedDrops(destination)) {
 		if p, found := l.describeDrops(destination, drop.reason); found && l.Now.Sub(p.Since) >= drop.after {
-			p.Effect, p.Text, p.Action = drop.effect, fmt.Sprintf(drop.text, destination), drop.action
+			p.Effect, p.Text, p.Action = drop.effect, fmt.Sprintf(drop.text, destination), l.restartFirst(drop.key, drop.action)
+			p.Cause = causeOf(drop.reason)
 			return p, true
 		}
 	}
@@ -176,10 +181,11 @@ func (l *Observation) describeWorstDrop(destination string) (api.Problem, bool) 
 // after outOfOrderAfter. loss excludes samples that may have been sent twice, so it is reported immediately.
 func (l *Observation) describeLargeLoss(destination string, loss egress.GroupLoss) api.Problem {
 	age := max(l.Now.Sub(loss.Time), time.Second)
+	group := path.Join(loss.Group.Tenant, loss.Group.Name)
 	return api.Problem{
-		Subject: destination,
+		Subject: destination, Cause: causeOf("large_loss", l.commonPart(group, destination)),
 		Text: fmt.Sprintf("%s has refused %d of %d samples of group %s as out of order within a minute",
-			destination, loss.Lost, loss.Samples, humanize.Name(path.Join(loss.Group.Tenant, loss.Group.Name))),
+			destination, loss.Lost, loss.Samples, humanize.Name(group)),
 		Detail: fmt.Sprintf("That was %s ago.", humanize.Duration(age)) + l.quoteStorage(destination, egress.DroppedOutOfOrder),
 		Action: outOfOrderAdvice,
 	}

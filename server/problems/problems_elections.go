@@ -20,11 +20,11 @@ func findElectionsFrequent(l *Observation, report func(api.Problem)) {
 	if l.Elections < frequentElections {
 		return
 	}
+	action := fmt.Sprintf("Check the nodes for CPU shortage and network problems. On busy machines, raise "+
+		"cluster.election_timeout (now %s) to four times their longest pause, and restart one node at a time.", l.Config.Cluster.ElectionTimeout)
 	report(api.Problem{
-		Subject: "cluster",
-		Text:    "Leader elections are frequent, and each one delays writes",
-		Detail:  fmt.Sprintf("%d elections in the last %s", l.Elections, humanize.Seconds(ElectionsWindow.Seconds())),
-		Action: fmt.Sprintf("Check the nodes for CPU shortage and network problems. On busy machines, raise "+
-			"cluster.election_timeout (now %s) to four times their longest pause, and restart one node at a time.", l.Config.Cluster.ElectionTimeout),
+		Subject: "cluster", Action: l.restartFirst("cluster.election_timeout", action),
+		Text:   "Leader elections are frequent, and each one delays writes",
+		Detail: fmt.Sprintf("%d elections in the last %s", l.Elections, humanize.Seconds(ElectionsWindow.Seconds())),
 	})
 }

@@ -96,8 +96,26 @@ func findDestinationGap(l *Observation, report func(api.Problem)) {
 		return g.Destination
 	})
 	for _, name := range slices.Sorted(maps.Keys(found)) {
-		report(l.describeGaps(name, name+" has", found[name], " --destination="+humanize.ShellWord(name)))
+		p := l.describeGaps(name, name+" has", found[name], " --destination="+humanize.ShellWord(name))
+		p.Cause = l.causeOfGaps(found[name])
+		report(p)
 	}
+}
+
+// causeOfGaps returns the cause of the problem for a destination's gaps. It covers what decides the advice, except IDs.
+func (l *Observation) causeOfGaps(gaps []api.Gap) string {
+	last := &gaps[len(gaps)-1]
+	situation, facts := last.Cause, []string{fmt.Sprint(last.LacksQueryURL)}
+	if len(gaps) > 1 {
+		situation = "gaps"
+	}
+	if last.Site {
+		facts = append(facts, l.commonPart(last.GroupText(), last.Destination))
+	}
+	if r := last.Refill; r != nil && !r.IsGivenUp {
+		facts = append(facts, string(r.Reason), l.commonPart(r.Failure, last.Destination))
+	}
+	return causeOf(situation, facts...)
 }
 
 // silentGroups returns the problems of the groups that have stopped sending. found has the problems that the arrival

@@ -402,7 +402,7 @@ func TestDropCounts(t *testing.T) {
 // All nodes have the same log, so a full log on several nodes is reported as one problem.
 func TestDiskShortOnSeveralNodes(t *testing.T) {
 	short := func(node, effect string) api.Problem {
-		return api.Problem{Kind: api.KindDiskShort, Subject: node, Effect: effect, Text: diskShortText(effect, node)}
+		return api.Problem{Kind: api.KindDiskShort, Cause: causeLog, Subject: node, Effect: effect, Text: diskShortText(effect, node)}
 	}
 	got := mergeDiskShort([]api.Problem{short("n2", api.WritesRejected), {Kind: "node_down", Subject: "n2"}, short("n3", api.DataAtRisk), short("n1", api.WritesRejected)})
 	both := short("n1", api.WritesRejected)

@@ -117,7 +117,7 @@ func (l *Observation) lagAdvice(source string, isStandby, isStuck bool) string {
 			"run `highlander refill` afterwards.", humanize.Duration(trendPeriod), humanize.Name(source))
 	}
 	if isStandby {
-		action += " If it logs that the standby buffer is full, raise standby.buffer_bytes."
+		action = l.restartFirst("standby.buffer_bytes", action+" If it logs that the standby buffer is full, raise standby.buffer_bytes.")
 	}
 	return action + fmt.Sprintf(" If all sources stay equally far behind, check the clock of %s.", l.Self)
 }

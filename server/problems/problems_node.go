@@ -94,8 +94,6 @@ func findDiskSlow(l *Observation, report func(api.Problem)) {
 	report(p)
 }
 
-const kindRestart = "restart_needed"
-
 // findRestartNeeded reports configuration keys that were changed and reloaded, but take effect only after a restart.
 func findRestartNeeded(l *Observation, report func(api.Problem)) {
 	if len(l.AwaitingRestart) > 0 {
@@ -105,16 +103,6 @@ func findRestartNeeded(l *Observation, report func(api.Problem)) {
 			Action:  fmt.Sprintf("Restart %s. In a cluster, restart one node at a time.", l.Self),
 		})
 	}
-}
-
-// amendAction returns the action of a problem. If the action names a key that the operator has already changed and that
-// needs a restart, the result first advises that restart.
-func (l *Observation) amendAction(p *api.Problem) string {
-	i := slices.IndexFunc(l.AwaitingRestart, func(key string) bool { return strings.Contains(p.Action, key) })
-	if i < 0 {
-		return p.Action
-	}
-	return fmt.Sprintf("Restart %s, so that its new %s takes effect. If that is not enough: %s", l.Self, l.AwaitingRestart[i], p.Action)
 }
 
 // findCertificateExpires reports this node's certificates that have expired, or will within config.CertificateWarning.
@@ -147,12 +135,16 @@ func findCertificateExpires(l *Observation, report func(api.Problem)) {
 	}
 }
 
+// causeLog is the cause of disk_short on a full node whose log, not other files, takes up the room.
+const causeLog = "log"
+
 // findDiskShort reports the worst of three states of this node's log: it is full, it is forecast to reach a limit soon,
 // or it is nearly full. A full log rejects writes or loses its oldest samples, depending on when_full.
 func findDiskShort(l *Observation, report func(api.Problem)) {
 	p := api.Problem{
-		Subject: l.Self,
-		Action:  "Fix the destination with the largest backlog. Or give the log more room: free some space, enlarge the volume, or raise storage.max_bytes and reload.",
+		Subject: l.Self, Cause: causeLog,
+		Action: l.restartFirst("storage.max_bytes", "Fix the destination with the largest backlog. "+
+			"Or give the log more room: free some space, enlarge the volume, or raise storage.max_bytes and reload."),
 	}
 	forecasts, action := l.listForecasts()
 	switch {
@@ -191,6 +183,7 @@ func findDiskShort(l *Observation, report func(api.Problem)) {
 // blameOtherFiles rewrites a disk_short problem for a disk that is filled by other files, so that delivering the
 // backlog would not help.
 func (l *Observation) blameOtherFiles(p api.Problem) api.Problem {
+	p.Cause = "" // other files affect only this node
 	p.Text = fmt.Sprintf("The disk of %s is running out of space", l.Self)
 	if l.Disk.Full != "" {
 		p.Effect = api.WritesRejected // also with drop_oldest: there is too little to drop
@@ -199,6 +192,7 @@ func (l *Observation) blameOtherFiles(p api.Problem) api.Problem {
 	p.Detail += fmt.Sprintf(" The cause is not a backlog: the log uses %s.", humanize.Size(l.Disk.WALBytes))
 	p.Action = fmt.Sprintf("Remove other files from the volume of %s, enlarge it, or lower storage.min_free_bytes and restart.",
 		l.Config.Storage.Path)
+	p.Action = l.restartFirst("storage.min_free_bytes", p.Action)
 	return p
 }
 
@@ -219,10 +213,7 @@ func diskShortText(effect string, nodes ...string) string {
 // mergeDiskShort merges the disk_short problems of several nodes that have the same effect, because all nodes hold the
 // same log.
 func mergeDiskShort(found []api.Problem) []api.Problem {
-	// A disk that is filled by other files affects only one node, so that problem is not merged.
-	isAboutLog := func(p api.Problem) bool {
-		return p.Kind == api.KindDiskShort && p.Text == diskShortText(p.Effect, p.Subject)
-	}
+	isAboutLog := func(p api.Problem) bool { return p.Kind == api.KindDiskShort && p.Cause == causeLog }
 	nodes := map[string][]string{} // names of nodes, by the effect of their problem
 	for _, p := range found {
 		if isAboutLog(p) {
@@ -310,7 +301,10 @@ func findRequestsRejected(l *Observation, report func(api.Problem)) {
 			continue
 		}
 		action := cmp.Or(rejectionActions[r.Status], "Correct the sender or its series. The sender's log has the full response.")
-		if r.Status == http.StatusNotFound {
+		switch r.Status {
+		case http.StatusUnauthorized:
+			action = l.restartFirst("web.config_file", action)
+		case http.StatusNotFound:
 			action = fmt.Sprintf("Make sure that the sender's remote_write url ends in %s/api/v1/write.", l.Config.Web.PathPrefix())
 		}
 		report(l.describeRejection(&r, action))

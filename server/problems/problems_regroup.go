@@ -18,7 +18,7 @@ func findRegroupingLimited(l *Observation, report func(api.Problem)) {
 			continue
 		}
 		report(api.Problem{
-			Subject: d.Name,
+			Subject: d.Name, Cause: causeOf("memory"),
 			Text: fmt.Sprintf("Samples for %s are not regrouped by series: the leader has memory for only %s series",
 				d.Name, humanize.Number(d.RegroupLimit)),
 			Detail: "Sending them takes several times as many bytes, even with batch_send_deadline. No sample is lost.",

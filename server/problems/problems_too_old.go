@@ -41,6 +41,7 @@ func findSamplesTooOld(l *Observation, report func(api.Problem)) {
 			lost.Detail += l.quoteStorage(d.Name, egress.DroppedTooOld)
 			report(describeLost(lost))
 		case isDropping && hasAgeLimit: // the operator wants this loss, so it is only a warning
+			dropped.Cause, dropped.ActionPerSubject = causeOf("age_limit"), true
 			dropped.Text = fmt.Sprintf("Samples for %s were dropped as too old, by its sample_age_limit or by the storage", d.Name)
 			dropped.Action = stopLoss(d.Name, "Raise sample_age_limit and reload every node. "+windowAdvice(l.Now, time.Time{}))
 			report(dropped)
@@ -62,11 +63,13 @@ func unrecognizedAgeAdvice(d *egress.Status) string {
 // describeHeld returns the problem of a destination with held samples: until when the log keeps them, and how to make
 // the storage accept them in a replay.
 func (l *Observation) describeHeld(name string, held *api.HeldSamples) api.Problem {
+	hours := windowHours(l.Now.Sub(held.OldestAt))
 	return api.Problem{
 		Effect: api.DataAtRisk, Subject: name, Text: name + " has refused samples as too old: they can be sent again",
 		Detail: fmt.Sprintf("The log keeps %s until %s UTC, as long as it has room.",
 			humanize.Count(held.Samples, "sample"), held.Until.UTC().Format("2006-01-02 15:04")),
-		Action: l.heldAdvice(name, held) + " " + replayAdvice(name),
+		Action: l.heldAdvice(name, held) + " " + replayAdvice(name), ActionPerSubject: true,
+		Cause: causeOf("held", fmt.Sprint(hours, l.exceedsAgeLimit(name, held))),
 	}
 }
 
@@ -79,30 +82,40 @@ func (l *Observation) ageLimit(name string) time.Duration {
 }
 
 // heldAdvice says what must change before held samples can be sent again: the storage's out-of-order window must reach
-// back to the oldest of them. It also advises raising the destination's sample_age_limit if that sample exceeds it, or
-// will within the hour that the operator may need, because highlander would not send the sample.
+// back to the oldest of them. It also advises raising the destination's sample_age_limit if highlander would not send
+// that sample.
 func (l *Observation) heldAdvice(name string, held *api.HeldSamples) string {
 	advice := windowAdvice(l.Now, held.OldestAt)
-	if limit := l.ageLimit(name); limit > 0 && l.Now.Sub(held.OldestAt)+time.Hour > limit {
+	if l.exceedsAgeLimit(name, held) {
 		advice += " Raise sample_age_limit to the same duration, and reload every node."
 	}
 	return advice
+}
+
+// exceedsAgeLimit reports whether the oldest held sample is older than the destination's sample_age_limit, or will be
+// within the hour that the operator may need.
+func (l *Observation) exceedsAgeLimit(name string, held *api.HeldSamples) bool {
+	limit := l.ageLimit(name)
+	return limit > 0 && l.Now.Sub(held.OldestAt)+time.Hour > limit
 }
 
 // describeLost completes a problem from describeDrops for samples that were refused as too old and are no longer held.
 func describeLost(p api.Problem) api.Problem {
 	p.Effect, p.Text = api.DataLost, p.Subject+" has refused samples as too old: they are lost"
 	p.Action = stopLoss(p.Subject, windowAdvice(time.Time{}, time.Time{}))
+	p.Cause, p.ActionPerSubject = causeOf("lost"), true
 	return p
 }
 
-// windowAdvice says which out-of-order window the storage needs to accept a sample from the time oldest. The samples
-// keep ageing, so the suggested window is one to two hours longer than their present age. If oldest is zero, the advice
-// names no value.
+// windowHours returns the out-of-order window for samples of this age. They keep ageing, so it is one to two hours longer.
+func windowHours(age time.Duration) int { return int(max(0, age.Hours())) + 2 }
+
+// windowAdvice says which out-of-order window the storage needs to accept a sample from the time oldest. If oldest is
+// zero, the advice names no value.
 func windowAdvice(now, oldest time.Time) string {
 	window := "raise out_of_order_time_window"
 	if !oldest.IsZero() {
-		window = fmt.Sprintf("set out_of_order_time_window to %dh or more", int(max(0, now.Sub(oldest).Hours()))+2)
+		window = fmt.Sprintf("set out_of_order_time_window to %dh or more", windowHours(now.Sub(oldest)))
 	}
 	return fmt.Sprintf("Let the storage accept older samples: in Prometheus, Mimir or Cortex, %s, and reload; "+
 		"Thanos has --tsdb.out-of-order.time-window.", window)

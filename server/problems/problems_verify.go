@@ -54,12 +54,11 @@ func findVerifyOverdue(l *Observation, report func(api.Problem)) {
 		if !v.IsOverdue {
 			continue
 		}
-		p := api.Problem{
-			Subject: v.Destination, Detail: v.LastText(),
+		report(api.Problem{
+			Subject: v.Destination, Detail: v.LastText(), Cause: causeOf("overdue"), ActionPerSubject: true,
 			Text:   fmt.Sprintf("No verify run for %s has finished in %s", v.Destination, humanize.Seconds(2*v.EverySeconds)),
 			Action: fmt.Sprintf("To see why, run on %s: `%s`", l.Self, l.verifyCommand(v.Destination)),
-		}
-		report(p)
+		})
 	}
 }
 

@@ -12,7 +12,7 @@ func findStreamDeduplication(l *Observation, report func(api.Problem)) {
 	for _, d := range l.Destinations {
 		if d.StreamDedupFlag != "" {
 			problem, action := humanize.StreamDedup(d.Name, d.StreamDedupFlag)
-			report(api.Problem{Subject: d.Name, Text: problem, Action: action})
+			report(api.Problem{Subject: d.Name, Cause: causeOf("flag", l.commonPart(d.StreamDedupFlag, d.Name)), Text: problem, Action: action})
 		}
 	}
 }
@@ -24,9 +24,9 @@ func findTenantOverridden(l *Observation, report func(api.Problem)) {
 			continue
 		}
 		report(api.Problem{
-			Subject: d.Name,
-			Text:    fmt.Sprintf("The account in the URL of %s overrides the tenant of its samples", d.Name),
-			Detail:  fmt.Sprintf("VictoriaMetrics ignores the header %q, and stores all samples under the URL's account.", d.OverriddenTenant),
+			Subject: d.Name, Cause: causeOf("account"),
+			Text:   fmt.Sprintf("The account in the URL of %s overrides the tenant of its samples", d.Name),
+			Detail: fmt.Sprintf("VictoriaMetrics ignores the header %q, and stores all samples under the URL's account.", d.OverriddenTenant),
 			Action: "With VictoriaMetrics 1.150 or later, use the path /insert/prometheus/api/v1/write, and reload. " +
 				"If you want one tenant, set AccountID and ProjectID in the destination's headers to the URL's values.",
 		})

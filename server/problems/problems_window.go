@@ -15,9 +15,9 @@ func findWindowDiffers(l *Observation, report func(api.Problem)) {
 			continue
 		}
 		report(api.Problem{
-			Subject: d.Name,
-			Text:    fmt.Sprintf("The configuration and %s disagree about out_of_order_time_window: %s", d.Name, d.WindowRefusal),
-			Detail:  "Samples are delivered in order, so newest_first has no effect.",
+			Subject: d.Name, Cause: causeOf("refusal", l.commonPart(d.WindowRefusal, d.Name)),
+			Text:   fmt.Sprintf("The configuration and %s disagree about out_of_order_time_window: %s", d.Name, d.WindowRefusal),
+			Detail: "Samples are delivered in order, so newest_first has no effect.",
 			Action: "Set that window in the storage; highlander notices within five minutes. " +
 				"Or copy the storage's value to remote_write, and reload. `highlander doctor` shows what the storage accepts.",
 		})

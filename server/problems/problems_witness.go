@@ -107,6 +107,7 @@ func (l *Observation) reportWitnessDisk(report func(api.Problem)) {
 		p.Detail += fmt.Sprintf(" It keeps what %s has not stored.", missing)
 		p.Action = fmt.Sprintf("Start or replace %s, and fix any destination with a backlog. Or give %s", missing, moreRoom)
 	}
+	p.Action = l.restartFirst("storage.max_bytes", p.Action)
 	report(p)
 }
 

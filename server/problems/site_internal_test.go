@@ -52,18 +52,18 @@ func TestWhichGroupsAreSilent(t *testing.T) {
 		change  func(*Observation)
 		kind    string
 	}{
-		"a site after minutes":      {4 * time.Minute, unchanged, api.KindSiteSilent},
+		"a site after minutes":      {4 * time.Minute, unchanged, "site_silent"},
 		"a pause after an election": {2 * time.Minute, unchanged, ""},
 		"a pause after a catch-up":  {100 * time.Second, requested(2*time.Minute, time.Second), ""},
-		"three minutes of silence":  {160 * time.Second, requested(3*time.Minute, time.Second), api.KindSiteSilent},
-		"a site after a month":      {month, unchanged, api.KindSiteSilent},
-		"only empty requests":       {time.Hour, requested(0, time.Hour), api.KindSiteSilent},
-		"its gap was acknowledged":  {time.Hour, func(l *Observation) { l.Gaps.Gaps[0].State = api.GapAcknowledged }, api.KindSiteSilent},
+		"three minutes of silence":  {160 * time.Second, requested(3*time.Minute, time.Second), "site_silent"},
+		"a site after a month":      {month, unchanged, "site_silent"},
+		"only empty requests":       {time.Hour, requested(0, time.Hour), "site_silent"},
+		"its gap was acknowledged":  {time.Hour, func(l *Observation) { l.Gaps.Gaps[0].State = api.GapAcknowledged }, "site_silent"},
 		"a site's usual pause":      {90 * time.Second, requested(110*time.Second, 2*time.Minute), ""},
 		"a one-off sender":          {time.Hour, withoutGap(pair), ""},
-		"a new site's only request": {4 * time.Minute, withoutGap(requested(3*time.Minute, 0)), api.KindSiteSilent},
+		"a new site's only request": {4 * time.Minute, withoutGap(requested(3*time.Minute, 0)), "site_silent"},
 		"a new site's first pause":  {4 * time.Minute, withoutGap(requested(2*time.Minute, 0)), ""},
-		"a new site, and a restart": {time.Hour, withoutGap(unchanged), api.KindSiteSilent},
+		"a new site, and a restart": {time.Hour, withoutGap(unchanged), "site_silent"},
 		"an irregular site reports": {time.Hour, withoutGap(reported(time.Minute)), ""},
 		"an irregular site cannot report": {4 * time.Minute, withoutGap(func(l *Observation) {
 			l.Groups[0].Since = tuesday.Add(-time.Hour)
@@ -71,8 +71,8 @@ func TestWhichGroupsAreSilent(t *testing.T) {
 		"only its reports arrive": {time.Hour, withoutGap(func(l *Observation) {
 			reported(time.Minute)(l)
 			l.Groups[0].Report.BacklogBytes = 1 << 20
-		}), api.KindSiteSilent},
-		"its reports have stopped": {time.Hour, withoutGap(reported(20 * time.Minute)), api.KindSiteSilent},
+		}), "site_silent"},
+		"its reports have stopped": {time.Hour, withoutGap(reported(20 * time.Minute)), "site_silent"},
 		"a pair after an hour":     {time.Hour, pair, api.KindWithoutStandby},
 		"a pair after a month":     {month, pair, ""},
 	} {
@@ -81,7 +81,7 @@ func TestWhichGroupsAreSilent(t *testing.T) {
 		l.MarkSilentGroups(func(fsm.GroupID) bool { return len(l.Gaps.Gaps) > 0 })
 		expect.Equal(t, name+": silent", l.Groups[0].Silent, tt.kind != "")
 		var kinds []string
-		for _, p := range l.findProblems([]kind{{name: api.KindSiteSilent, find: findSiteSilent}, {name: api.KindWithoutStandby, find: findGroupWithoutStandby}}) {
+		for _, p := range l.findProblems([]kind{{name: "site_silent", find: findSiteSilent}, {name: api.KindWithoutStandby, find: findGroupWithoutStandby}}) {
 			kinds = append(kinds, p.Kind)
 		}
 		expect.Equal(t, name+": problems", strings.Join(kinds, " "), tt.kind)
