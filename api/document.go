@@ -244,13 +244,7 @@ type GroupSamples struct {
 }
 
 // Balanced reports whether Received is the sum of all other counters.
-func (s GroupSamples) Balanced() bool {
-	sum := s.Accepted + s.Deduplicated + s.Duplicate
-	for _, n := range s.Rejected {
-		sum += n
-	}
-	return s.Received == sum
-}
+func (s GroupSamples) Balanced() bool { return (*fsm.SampleCounters)(&s).Balanced() }
 
 // StandbyRequests counts the requests of a group's standbys. The counters add up: requests = buffered + discarded +
 // backfilled.

@@ -167,32 +167,3 @@ func (s *GapSummary) clause() string {
 	}
 	return "no gaps since " + s.NoneSince.Format(layout)
 }
-
-// Filtered returns the number of samples that the configuration has dropped on purpose, for example by relabelling.
-func (s DestinationSamples) Filtered() (samples uint64) {
-	for reason, n := range s.Dropped {
-		if IsFiltered(reason) {
-			samples += n
-		}
-	}
-	return samples
-}
-
-// Lost returns the number of dropped samples, except those that a filter such as relabelling has excluded on purpose.
-func (s DestinationSamples) Lost() (samples uint64) {
-	for _, n := range s.Unfiltered() {
-		samples += n
-	}
-	return samples
-}
-
-// Unfiltered returns the dropped samples by reason, except those that a filter such as relabelling has excluded.
-func (s DestinationSamples) Unfiltered() map[string]uint64 {
-	others := map[string]uint64{}
-	for reason, n := range s.Dropped {
-		if !IsFiltered(reason) {
-			others[reason] = n
-		}
-	}
-	return others
-}

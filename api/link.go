@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 
 	"github.com/highlander-io/highlander/internal/humanize"
@@ -59,4 +60,29 @@ func (l Link) CompressionText() string {
 // LagSeconds returns the age of the backlog, without the time that samples wait on purpose for batch_send_deadline.
 func (d DestinationStatus) LagSeconds() float64 {
 	return max(d.Backlog.OldestSeconds-d.DeadlineSeconds, 0)
+}
+
+// Filtered returns the number of samples that the configuration has dropped on purpose, for example by relabelling.
+func (s DestinationSamples) Filtered() (samples uint64) {
+	for reason, n := range s.Dropped {
+		if IsFiltered(reason) {
+			samples += n
+		}
+	}
+	return samples
+}
+
+// Lost returns the number of dropped samples, except those that a filter such as relabelling has excluded on purpose.
+func (s DestinationSamples) Lost() (samples uint64) {
+	for _, n := range s.Unfiltered() {
+		samples += n
+	}
+	return samples
+}
+
+// Unfiltered returns the dropped samples by reason, except those that a filter such as relabelling has excluded.
+func (s DestinationSamples) Unfiltered() map[string]uint64 {
+	others := maps.Clone(s.Dropped)
+	maps.DeleteFunc(others, func(reason string, _ uint64) bool { return IsFiltered(reason) })
+	return others
 }

@@ -144,7 +144,7 @@ func (m scrape) sendDestination(d *api.DestinationStatus) {
 	of.gauge("destination_backlog_bytes", "Bytes of the log that the destination does not have yet.", float64(d.Backlog.Bytes))
 	of.gauge("destination_backlog_age_seconds", "Age of the oldest batch that the destination does not have yet.", d.Backlog.OldestSeconds)
 	of.gauge("destination_lag_seconds", "How far the destination is behind: the age of its backlog beyond batch_send_deadline.",
-		max(0, d.Backlog.OldestSeconds-d.DeadlineSeconds))
+		d.LagSeconds())
 	of.gauge("destination_paused", "Whether an operator has paused the destination.", oneIf(d.State == "paused"))
 	of.gauge("destination_dead_letter_samples", "Samples that the destination refused permanently and that are kept.", float64(d.Samples.DeadLetter))
 	of.gauge("destination_blocked", "Whether the destination refuses all writes until an operator changes something.", oneIf(d.State == "blocked"))

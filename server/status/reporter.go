@@ -247,7 +247,7 @@ func (r *Reporter) groupStatus(groups []fsm.Group, tables []ingest.FillStatus) [
 		list[i] = api.GroupStatus{
 			Tenant: group.ID.Tenant, Name: group.ID.Name, Current: fsm.ServerOf(group.Current), Epoch: group.Epoch,
 			Since: serverSince(&group), Pinned: group.Pinned, Promoted: group.Promoted,
-			NewestSampleAt: timeOf(group.NewestAccepted), Sources: r.SourceStatus(group), Samples: describeSamples(group.Samples),
+			NewestSampleAt: timeOf(group.NewestAccepted), Sources: r.SourceStatus(group), Samples: api.GroupSamples(group.Samples),
 			Standby: api.StandbyRequests{
 				Requests: group.Standby.Requests, Buffered: group.Standby.Buffered, BufferedBytes: group.Standby.BufferedBytes,
 				Discarded: group.Standby.Discarded, Backfilled: group.Standby.Backfilled,
@@ -255,10 +255,10 @@ func (r *Reporter) groupStatus(groups []fsm.Group, tables []ingest.FillStatus) [
 			Switchovers:   make([]api.Switchover, len(history)),
 			MissedScrapes: missed.total, LastMissedAt: missed.last,
 			AcceptedPerSecond: rates[group.ID],
-			Site:              view.groups[group.ID].site, Silent: view.groups[group.ID].silent,
+			Site:              view.groups[group.ID].Site, Silent: view.groups[group.ID].Silent,
 		}
-		list[i].Site = viewOfGroup(observedPart(&list[i])).isSite(r.sites.Load()[group.ID])
-		list[i].SetReport(cmp.Or(r.deps.Ingest.SiteReport(group.ID), view.groups[group.ID].report, r.saved.Load()[group.ID]))
+		list[i].Site = observedPart(&list[i]).isSite(r.sites.Load()[group.ID])
+		list[i].SetReport(cmp.Or(r.deps.Ingest.SiteReport(group.ID), view.groups[group.ID].Report, r.saved.Load()[group.ID]))
 		describeStandbys(&list[i], &groups[i], new(fills[group.ID]))
 		for _, lack := range fills[group.ID].Lacks {
 			if k := slices.IndexFunc(list[i].Sources, func(s api.SourceStatus) bool { return s.Name == lack.Source }); k >= 0 {
@@ -401,12 +401,6 @@ func withNewDrops(known map[string]api.LastDrop, drops []egress.Drop) map[string
 		all[drop.Reason] = api.LastDrop{Answer: drop.Answer, At: drop.Time.UTC()}
 	}
 	return all
-}
-
-func describeSamples(c fsm.SampleCounters) api.GroupSamples {
-	return api.GroupSamples{
-		Received: c.Received, Accepted: c.Accepted, Deduplicated: c.Deduplicated, Duplicate: c.Duplicate, Rejected: c.Rejected,
-	}
 }
 
 // featureLevel returns the highest feature level to which this node agrees.

@@ -24,35 +24,20 @@ const (
 	reportsInterval = 20 * time.Second
 )
 
-// groupView is what the leader knows about a group beyond the replicated state.
-type groupView struct {
-	sender string // of the current source; empty if no request has arrived since all nodes were restarted
-	site   bool
-	silent bool
-	report *api.SiteReport
-}
-
-func viewOfGroup(g observedGroup) groupView {
-	v := groupView{site: g.Site, silent: g.Silent, report: g.Report}
+// isSite decides by the current source's last request if one is known, and otherwise by what the leader or this node
+// remembers. None is known if no request has arrived since all nodes were restarted.
+func (g observedGroup) isSite(isRemembered bool) bool {
 	for i := range g.Sources {
-		if g.Sources[i].Name == g.Current {
-			v.sender = g.Sources[i].Sender
+		if s := &g.Sources[i]; s.Name == g.Current && s.Sender != "" {
+			return s.Sender == siteSender
 		}
 	}
-	return v
-}
-
-// isSite decides by the last request if one is known, and otherwise by what the leader or this node remembers.
-func (v groupView) isSite(isRemembered bool) bool {
-	if v.sender != "" {
-		return v.sender == siteSender
-	}
-	return v.site || isRemembered
+	return g.Site || isRemembered
 }
 
 // updateSites returns the sites, given the known ones and the leader's view. A group that the view omits stays a site
 // while it exists, because the view may be incomplete or not have arrived yet.
-func updateSites(known map[fsm.GroupID]bool, view map[fsm.GroupID]groupView, exists func(fsm.GroupID) bool) map[fsm.GroupID]bool {
+func updateSites(known map[fsm.GroupID]bool, view map[fsm.GroupID]observedGroup, exists func(fsm.GroupID) bool) map[fsm.GroupID]bool {
 	sites := map[fsm.GroupID]bool{}
 	maps.Copy(sites, known)
 	for id, v := range view {
@@ -97,7 +82,7 @@ func (r *Reporter) rememberSites(ctx context.Context) {
 		view, saved := r.view.Load().groups, r.saved.Load()
 		sites, reports := updateSites(known, view, exists), map[fsm.GroupID]*api.SiteReport{}
 		for id := range sites {
-			reports[id] = cmp.Or(view[id].report, saved[id])
+			reports[id] = cmp.Or(view[id].Report, saved[id])
 		}
 		isRecent := time.Since(savedAt) < r.paced(reportsInterval)()
 		isSaved := func(a, b *api.SiteReport) bool {
@@ -123,15 +108,15 @@ func (r *Reporter) rememberSites(ctx context.Context) {
 
 // sendSilences sends for each group whether it is silent. It sends nothing until the node has a leader's view, so that
 // an alert can tell "unknown" from "not silent".
-func (m scrape) sendSilences(groups map[fsm.GroupID]groupView) {
+func (m scrape) sendSilences(groups map[fsm.GroupID]observedGroup) {
 	if groups == nil {
 		return
 	}
 	if len(groups) == 0 { // the last group was forgotten, which must resolve its alert
-		groups = map[fsm.GroupID]groupView{{}: {}}
+		groups = map[fsm.GroupID]observedGroup{{}: {}}
 	}
 	for id, v := range groups {
 		m.withLabel("tenant", id.Tenant).withLabel("group", id.Name).
-			gauge("group_silent", "Whether a group that sent samples regularly has stopped. Absent without a leader.", oneIf(v.silent))
+			gauge("group_silent", "Whether a group that sent samples regularly has stopped. Absent without a leader.", oneIf(v.Silent))
 	}
 }

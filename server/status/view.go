@@ -107,7 +107,7 @@ type leaderView struct {
 	sources      map[sourceID]api.SourceStatus
 	destinations map[string]api.DestinationStatus
 	missed       map[fsm.GroupID]missedScrapes
-	groups       map[fsm.GroupID]groupView
+	groups       map[fsm.GroupID]observedGroup
 }
 
 type sourceID struct {
@@ -120,11 +120,11 @@ func newView(groups []observedGroup, destinations []api.DestinationStatus, probl
 	v := leaderView{
 		problems: problems, observed: groups, sources: make(map[sourceID]api.SourceStatus, 2*len(groups)),
 		destinations: map[string]api.DestinationStatus{}, missed: map[fsm.GroupID]missedScrapes{},
-		groups: make(map[fsm.GroupID]groupView, len(groups)),
+		groups: make(map[fsm.GroupID]observedGroup, len(groups)),
 	}
 	for _, g := range groups {
 		id := fsm.GroupID{Tenant: g.Tenant, Name: g.Name}
-		v.groups[id] = viewOfGroup(g)
+		v.groups[id] = g
 		if g.MissedScrapes > 0 {
 			v.missed[id] = missedScrapes{total: g.MissedScrapes, last: g.LastMissedAt}
 		}
