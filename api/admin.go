@@ -1,10 +1,13 @@
 package api
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/highlander-io/highlander/internal/wire"
 )
@@ -105,4 +108,48 @@ type ConfigInForce struct {
 	ByFlags []string `json:"by_flags,omitempty"` // names of the destinations from --remote-write.url
 	// ExpandsEnv is true if the node replaces ${NAME} in its file by environment variables.
 	ExpandsEnv bool `json:"expands_env,omitempty"`
+}
+
+// These routes concern one process, so they are served on its admin socket, and not to other nodes.
+const (
+	ReloadPath  = "/v1/config/reload"
+	MetricsPath = "/v1/metrics"
+)
+
+// Reload is the result of a successful reload of the configuration file.
+type Reload struct {
+	File         string   `json:"file"`
+	Warnings     []string `json:"warnings,omitempty"`
+	NeedsRestart []string `json:"needs_restart,omitempty"` // keys whose new values are not in effect yet
+	// Changed is true if the reload has changed a setting that is in effect. Nodes up to 1.12.0 omit it.
+	Changed *bool `json:"changed,omitempty"`
+}
+
+// Repair is the result of `wal repair`.
+type Repair struct {
+	Batches     uint64 `json:"batches"`      // accepted batches that were kept
+	LostEntries uint64 `json:"lost_entries"` // entries that could not be read
+	// LostUndelivered counts the LostEntries that at least one destination had not received yet. Their samples are
+	// lost.
+	LostUndelivered uint64 `json:"lost_undelivered_entries"`
+	// MissingFrom and MissingTo enclose the timestamps of the lost samples. Each is absent if no batch survived on that
+	// side.
+	MissingFrom time.Time         `json:"missing_from,omitzero"`
+	MissingTo   time.Time         `json:"missing_to,omitzero"`
+	Backlogs    map[string]uint64 `json:"backlog_samples"` // by destination
+	Aside       string            `json:"damaged_files"`   // the directory that has the old files
+	// Resumed is true if an interrupted repair was completed. The numbers are unknown in that case.
+	Resumed bool `json:"resumed,omitempty"`
+}
+
+// Respond writes a JSON answer.
+func Respond(w http.ResponseWriter, status int, document any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.Header().Set("Cache-Control", "no-store")
+	w.WriteHeader(status)
+	encoder := json.NewEncoder(w)
+	encoder.SetIndent("", "  ")
+	encoder.SetEscapeHTML(false) // people read the answer too, and copy URLs from it
+	_ = encoder.Encode(document) // it fails only if the client is gone
 }

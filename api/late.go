@@ -1,6 +1,10 @@
 package api
 
-import "time"
+import (
+	"time"
+
+	"github.com/highlander-io/highlander/fsm"
+)
 
 // Routes for late batches, whose samples are older than the samples that the storage already has for their group.
 const (
@@ -60,4 +64,33 @@ const (
 type LateCheckResult struct {
 	Verdict string `json:"verdict"`
 	Detail  string `json:"detail"`
+}
+
+// LeasePath takes a LeaseChange. While another run holds one of the groups, LeaseTake gets the status 503.
+const LeasePath = "/v1/late/lease"
+
+// LeaseTerm is how long a lease lasts without a renewal.
+const LeaseTerm = 20 * time.Second
+
+// The operations of a LeaseChange.
+const (
+	LeaseTake    = "take"
+	LeaseRenew   = "renew"
+	LeaseRelease = "release"
+)
+
+// LeaseChange takes, renews or releases the lease of one refill run. A run that holds a lease adds the parameter
+// leased=true to its requests to LatePath.
+type LeaseChange struct {
+	Op     string        `json:"op"`
+	Run    string        `json:"run"`
+	Groups []fsm.GroupID `json:"groups,omitempty"` // for LeaseTake
+}
+
+// CentralBacklogPath takes the parameters destination and tenant, and returns a CentralBacklog.
+const CentralBacklogPath = "/v1/late/central"
+
+// CentralBacklog has the periods whose samples a central highlander has acknowledged, but may not have delivered yet.
+type CentralBacklog struct {
+	Periods []fsm.Period `json:"periods,omitempty"` // Unix milliseconds, including both ends
 }

@@ -3,8 +3,10 @@ package api
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/internal/humanize"
 )
@@ -145,4 +147,25 @@ func (v *Verification) verifiedRangeText(groups uint64) string {
 	}
 	return fmt.Sprintf("%s is verified from %s to %s UTC, for %s.", v.Destination, v.Proven.From.Format(minuteLayout),
 		v.Proven.To.Format(minuteLayout), reach)
+}
+
+// QueryableDestinations returns the destinations that have a query URL. The one that verify.destination names is first,
+// and the others follow in the order of the configuration.
+func QueryableDestinations(c *config.Config) (names []string) {
+	for i := range c.RemoteWrite {
+		switch name := c.RemoteWrite[i].Name; {
+		case c.VerifyOf(name).QueryURL == "":
+		case name == c.Verify.Destination:
+			names = slices.Insert(names, 0, name)
+		default:
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// QueryURLAdvice says how to give a destination a query URL.
+func QueryURLAdvice(destination string) string {
+	return fmt.Sprintf("%s has no query URL: add verify.query_url to its remote_write entry, or pass --query-url",
+		humanize.Name(destination))
 }

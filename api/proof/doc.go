@@ -2,14 +2,7 @@
 // what to check next. A verify run reports only its observations. This package evaluates them, and the
 // replicated state stores the result.
 //
-//	run.go       what a run has seen, and which runs count
-//	proof.go     reading a proof from the state, and changing it there
-//	compared.go  the time that runs have compared, and the verified period
-//	findings.go  how findings are opened and resolved
-//	due.go       the period of the next scheduled run
-//	periods.go   sets of periods
-//
-// The reasons are in ../tools/audit/DECISIONS.md.
+// The reasons are in verify/DECISIONS.md.
 //
 // # Terms
 //

@@ -6,18 +6,15 @@
 //	each node: finds its own ─(cluster.Info, every second)─▶ leader: finds those of the cluster, one list
 //	each node: shows the list, keeps a history of it ◀─(the leader's status, every two seconds)─┘
 //
-// Each kind of problem has a function that finds it in an Observation, and an entry in one of the lists in
-// problems.go. For example:
-//
-//	join_unconfigured, cluster_split                     there is a second cluster, or a new disk would start one
-//	requests_rejected, samples_too_old, samples_dropped  samples are lost
-//	counters_differ                                      highlander has a defect
+// Each kind of problem has a rule that finds it in an Observation, an entry in one of the lists in problems.go, and a
+// row of properties (api.Traits). A rule sets a cause if problems of several destinations or nodes may be shown as one.
 //
 // # Terms
 //
 // See GLOSSARY.md for the shared terms. In this package:
 //
 //	effect      the harm of a problem, such as lost data, which makes it critical
+//	cause       what problems must share to be merged (api.Problem.Cause); never derived from their wording
 //	action      the advice that is shown with a problem
 //	member      a node of the cluster
 //	stranger    a standby that shares no target with the current source

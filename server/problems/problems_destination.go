@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"maps"
 	"path"
+	"regexp"
 	"slices"
 	"time"
 
 	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
@@ -289,5 +291,96 @@ func findTenantRefused(l *Observation, report func(api.Problem)) {
 			}
 			report(p)
 		}
+	}
+}
+
+// flagName matches the names of the destinations that --remote-write.url makes.
+var flagName = regexp.MustCompile(`^remote-\d+$`)
+
+// Replacement returns the destination that has taken over from old, if old was created by --remote-write.url. This
+// happens when the flag is replaced by a configuration file. old can then be forgotten without loss: no node names it,
+// and its whole backlog goes to the same URL under the new name.
+//
+// A destination that an operator has named is never replaced, because two destinations may share a URL but have
+// different tenants.
+func Replacement(old *fsm.Destination, all []fsm.Destination, members []cluster.NodeStatus, reports map[string]NodeReport) (string, bool) {
+	if !flagName.MatchString(old.Name) || old.DeadLetter > 0 || len(old.Holds) > 0 {
+		return "", false
+	}
+	isUnknown := func(m cluster.NodeStatus) bool { return reports[m.Name].Hashes == nil }
+	if slices.ContainsFunc(members, isUnknown) || len(ConfiguredOn(old.Name, reports)) > 0 {
+		return "", false
+	}
+	for i := range all {
+		// The two counts are equal if the new destination began exactly where delivery to the old one ended.
+		d := &all[i]
+		if d.URL == old.URL && d.Accepted-d.Replayed == old.Backlog.Samples && len(ConfiguredOn(d.Name, reports)) == len(reports) {
+			return d.Name, true
+		}
+	}
+	return "", false
+}
+
+// findRegroupingLimited finds destinations whose samples are not regrouped by series, because the series do not fit in
+// memory. Regrouping saves bytes on the link, so it reports only destinations that need this: those with a
+// batch_send_deadline, or with a backlog of a minute or more.
+func findRegroupingLimited(l *Observation, report func(api.Problem)) {
+	for _, d := range l.Destinations {
+		needsFewBytes := d.Deadline > 0 || d.Oldest >= time.Minute // a link that has caught up can do without
+		if d.RegroupLimit == 0 || !needsFewBytes {
+			continue
+		}
+		report(api.Problem{
+			Subject: d.Name, Cause: causeOf("memory"),
+			Text: fmt.Sprintf("Samples for %s are not regrouped by series: the leader has memory for only %s series",
+				d.Name, humanize.Number(d.RegroupLimit)),
+			Detail: "Sending them takes several times as many bytes, even with batch_send_deadline. No sample is lost.",
+			Action: "Raise the memory limit of every node, or GOMEMLIMIT outside a container, by 1 GiB for each million series " +
+				"and destination. Beyond three million series, divide the groups among several clusters.",
+		})
+	}
+}
+
+// findWindowDiffers finds destinations whose storage has refused a sample as too old, although the
+// out_of_order_time_window in highlander's configuration says that it accepts that age. newest_first, which sends new
+// samples ahead of the backlog, relies on that window, and so is suspended.
+func findWindowDiffers(l *Observation, report func(api.Problem)) {
+	for _, d := range l.Destinations {
+		if d.WindowRefusal == "" {
+			continue
+		}
+		report(api.Problem{
+			Subject: d.Name, Cause: causeOf("refusal", l.commonPart(d.WindowRefusal, d.Name)),
+			Text:   fmt.Sprintf("The configuration and %s disagree about out_of_order_time_window: %s", d.Name, d.WindowRefusal),
+			Detail: "Samples are delivered in order, so newest_first has no effect.",
+			Action: "Set that window in the storage; highlander notices within five minutes. " +
+				"Or copy the storage's value to remote_write, and reload. `highlander doctor` shows what the storage accepts.",
+		})
+	}
+}
+
+// findStreamDeduplication finds VictoriaMetrics and vmagent destinations that deduplicate by time of arrival.
+func findStreamDeduplication(l *Observation, report func(api.Problem)) {
+	for _, d := range l.Destinations {
+		if d.StreamDedupFlag != "" {
+			problem, action := humanize.StreamDedup(d.Name, d.StreamDedupFlag)
+			report(api.Problem{Subject: d.Name, Cause: causeOf("flag", l.commonPart(d.StreamDedupFlag, d.Name)), Text: problem, Action: action})
+		}
+	}
+}
+
+// findTenantOverridden finds destinations that are sent one VictoriaMetrics tenant in a header and another in the URL.
+func findTenantOverridden(l *Observation, report func(api.Problem)) {
+	for _, d := range l.Destinations {
+		if d.OverriddenTenant == "" {
+			continue
+		}
+		report(api.Problem{
+			Subject: d.Name, Cause: causeOf("account"),
+			Text:   fmt.Sprintf("The account in the URL of %s overrides the tenant of its samples", d.Name),
+			Detail: fmt.Sprintf("VictoriaMetrics ignores the header %q, and stores all samples under the URL's account.", d.OverriddenTenant),
+			Action: "With VictoriaMetrics 1.150 or later, use the path /insert/prometheus/api/v1/write, and reload. " +
+				"If you want one tenant, set AccountID and ProjectID in the destination's headers to the URL's values.",
+		})
 	}
 }

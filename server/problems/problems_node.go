@@ -15,6 +15,7 @@ import (
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/internal/humanize"
 	"github.com/highlander-io/highlander/server/admission"
+	"github.com/highlander-io/highlander/server/disk"
 	"github.com/highlander-io/highlander/server/listener"
 )
 
@@ -372,4 +373,88 @@ func findNoMajority(l *Observation, report func(api.Problem)) {
 		}
 	}
 	report(p)
+}
+
+// listForecasts returns a sentence for each size limit that a growing backlog will reach within disk.FullSoon: that of
+// this node's log, and the max_backlog_bytes of each destination that reaches it even earlier. action is the advice for
+// such a destination. It is empty if the log itself will be full, so that the caller's general advice applies. Nothing
+// is returned until the forecast has held for disk.GrowthWindow, so that a short burst is not reported.
+func (l *Observation) listForecasts() (sentences []string, action string) {
+	if l.Disk.FillsSince.IsZero() || l.Now.Sub(l.Disk.FillsSince) < disk.GrowthWindow {
+		return nil, ""
+	}
+	for _, name := range slices.Sorted(maps.Keys(l.Disk.TimeToLimit)) {
+		seconds := l.Disk.TimeToLimit[name]
+		isReached := seconds == 0 // a limit that is already reached has its own problem
+		if !isReached && seconds < min(disk.FullSoon.Seconds(), l.Disk.TimeToFull) {
+			sentences = append(sentences, fmt.Sprintf("The backlog of %s will reach its max_backlog_bytes in %s.", name, humanize.Seconds(seconds)))
+			action = fmt.Sprintf("Fix the destination %s, or raise its max_backlog_bytes and reload.", name)
+		}
+	}
+	if l.Disk.TimeToFull < disk.FullSoon.Seconds() {
+		return slices.Insert(sentences, 0, fmt.Sprintf("It will be full in %s.", humanize.Seconds(l.Disk.TimeToFull))), ""
+	}
+	return sentences, action
+}
+
+// describeRejection returns the problem for a run of rejected writes. It claims a loss only if the sender does not retry.
+func (l *Observation) describeRejection(r *listener.Rejection, action string) api.Problem {
+	subject := fmt.Sprintf("%d of %s", r.Status, l.Self)
+	consequence := "Prometheus does not send rejected samples again."
+	if r.IsRetried {
+		subject += ", retried"
+		consequence = "This sender keeps its samples, and retries them."
+	}
+	return api.Problem{
+		Subject: subject, Since: r.Since, Action: action, Retried: r.IsRetried,
+		Text: fmt.Sprintf("%s responds with %d to writes from %s: %s", l.Self, r.Status, rejectedSender(r), r.Reason),
+		Detail: fmt.Sprintf("%s got this status, the last one %s ago. %s",
+			humanize.Count(r.Requests, "request"), humanize.Duration(max(l.Now.Sub(r.Last), time.Second)), consequence),
+	}
+}
+
+func rejectedSender(r *listener.Rejection) string {
+	var names []string
+	if r.User != "" {
+		names = append(names, fmt.Sprintf("user %q", r.User))
+	}
+	if r.Group != "" {
+		names = append(names, fmt.Sprintf("group %q", r.Group))
+	}
+	if len(names) == 0 {
+		return r.Client
+	}
+	return fmt.Sprintf("%s (%s)", r.Client, strings.Join(names, ", "))
+}
+
+// findStoragePathOverridden reports a node that does not use the data directory that its configuration file names.
+func findStoragePathOverridden(l *Observation, report func(api.Problem)) {
+	if l.OverriddenPath == "" {
+		return
+	}
+	used := l.Config.Storage.Path
+	report(api.Problem{
+		Subject: l.Self,
+		Text:    fmt.Sprintf("%s keeps its data in %s, but its configuration file names %s", l.Self, used, l.OverriddenPath),
+		Detail:  "--storage.path or HIGHLANDER_STORAGE_PATH overrides the file. The systemd unit sets that flag.",
+		Action: fmt.Sprintf("Remove storage.path from %s, and reload. To use another disk, stop the node, "+
+			"copy its data to that disk, and mount the disk at %s.", l.ConfigFile, used),
+	})
+}
+
+// findRepairLostSamples reports undelivered entries that the last repair of this node's log could not read. The problem
+// lasts for a day, or until the operator acknowledges the loss or its gap is closed.
+func findRepairLostSamples(l *Observation, report func(api.Problem)) {
+	if !l.Loss.IsShown(l.Now) || l.isRepairGapResolved() {
+		return
+	}
+	entries := humanize.Number(l.Loss.Entries) + humanize.VerbForm(int(l.Loss.Entries), " entry", " entries")
+	report(api.Problem{
+		Effect: api.DataLost, Subject: l.Self, Since: l.Loss.Repaired,
+		Text:   fmt.Sprintf("The repair of %s could not save all of its backlog: samples are missing %s", l.Self, l.Loss.Period()),
+		Detail: fmt.Sprintf("It could not read %s that had not been delivered yet. Nearly every entry holds samples.", entries),
+		Action: fmt.Sprintf("The Prometheus servers may still have that period in their own databases. This problem clears "+
+			"a day after the repair, or when you run on %s: `highlander wal acknowledge --storage.path %s`",
+			l.Self, humanize.ShellWord(l.Config.Storage.Path)),
+	})
 }

@@ -68,3 +68,41 @@ func groupLabelOtherThan(replica string) string {
 	}
 	return "cluster"
 }
+
+// findSeriesMerged finds groups in which the replica label also tells series of one server apart.
+func findSeriesMerged(l *Observation, report func(api.Problem)) {
+	for group, merged := range l.MergedSeries {
+		report(api.Problem{
+			Subject: SubjectOf(group, ""), Effect: api.DataLost,
+			Text: fmt.Sprintf("Source %s of %s sends several values of the replica label for one series: "+
+				"highlander removes that label, so these series are merged and lose samples", humanize.Name(merged.Source), GroupText(group)),
+			Detail: "The values include " + humanize.Names(merged.Values) + ".",
+			Action: "If this server federates both servers of another pair, federate from only one of them. Otherwise an " +
+				"exporter or a target probably has a label of that name. Use __replica__ as the replica label then, in " +
+				"the servers' external_labels and in sources.labels, and remove the old name from both." + queueWarning,
+		})
+	}
+}
+
+// findSourcesLimited finds the limits on the number of sources at which all writes of further sources get 503.
+func findSourcesLimited(l *Observation, report func(api.Problem)) {
+	reportLimit := func(subject, owner string, limit int, action string) {
+		report(api.Problem{
+			Subject: subject, Effect: api.WritesRejected, Action: action,
+			Text: fmt.Sprintf("Writes of new sources are rejected: %s has reached the limit of %d sources", owner, limit),
+		})
+	}
+	for group, limit := range l.SourceLimits.Groups {
+		reportLimit(SubjectOf(group, ""), GroupText(group), limit,
+			"Only replicas belong in one group. Give each agent that scrapes its own targets a separate group, "+
+				"for example one per machine."+queueWarning)
+	}
+	const action = "Look for senders that keep changing their group or source name: `highlander source list`. " +
+		"If all sources are real, move some of them to another highlander cluster."
+	for tenant, limit := range l.SourceLimits.Tenants {
+		reportLimit(tenant+"/", fmt.Sprintf("tenant %q", tenant), limit, action)
+	}
+	if l.SourceLimits.Total > 0 {
+		reportLimit("", "the cluster", l.SourceLimits.Total, action)
+	}
+}
