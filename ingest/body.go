@@ -6,10 +6,15 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"time"
+
+	"github.com/klauspost/compress/s2"
 
 	"github.com/highlander-io/highlander/ingest/decode"
 	"github.com/highlander-io/highlander/ingest/route"
+	"github.com/highlander-io/highlander/internal/compact"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // readBody reads the body of a request, within limits of size, memory and time.
@@ -75,4 +80,78 @@ func readInto(buf *decode.Buffer, r *http.Request, o *Options) error {
 
 func bodyTooLargeError(o *Options) error {
 	return route.Answer{Outcome: route.TooLarge, Reason: fmt.Sprintf("the body is larger than %d bytes", o.MaxBodyBytes), HangUp: true}.AsError()
+}
+
+// isCompact reports whether a request's body is in the compact encoding, which other highlanders send.
+func isCompact(header http.Header) bool {
+	codings := header["Content-Encoding"]
+	return len(codings) == 1 && codings[0] == compact.ContentEncoding
+}
+
+// dictionaryBytesMax returns the memory for the dictionaries of all senders of the compact encoding.
+func (o *Options) dictionaryBytesMax() int64 { return 8 * o.MaxBodyBytes }
+
+// restoreCompact replaces a compact body with the Snappy block of the same message, which it writes to block. A retry
+// thus has the same request id, whichever labels it defines. On success, it sets rq.compactResult.
+func (h *Handler) restoreCompact(l *leadership, rq *request, block *decode.Buffer) error {
+	if err := rq.CheckAccess(rq.From.Group); err != nil { // a client that may not write gets no dictionary
+		return err
+	}
+	body, err := compact.Parse(rq.Body)
+	if err != nil {
+		return route.Refuse(route.Rejected, err.Error())
+	}
+	scratch := h.budget.NewBuffer()
+	defer scratch.Release()
+	if err = rq.reserveToRestore(body, scratch); err != nil {
+		return err
+	}
+	owner := compact.Owner{Client: encodeClient(rq.Client, ""), Tenant: rq.From.Group.Tenant}
+	message, isFull, err := l.dictionaries.Decode(scratch.Bytes, body, owner)
+	switch {
+	case errors.Is(err, compact.ErrUnknownSeries):
+		return route.Refuse(route.NeedsLabels, err.Error())
+	case err != nil:
+		return route.Refuse(route.Rejected, err.Error())
+	case isFull:
+		rq.compactResult = compact.DecodedFull
+	default:
+		rq.compactResult = compact.Decoded
+	}
+	compressed := wire.Compress(message[len(message):], message)
+	if int64(len(compressed)) > rq.options.MaxBodyBytes {
+		return bodyTooLargeError(rq.options)
+	}
+	if !block.Reserve(int64(len(compressed))) {
+		return decode.ErrOverloaded
+	}
+	block.Bytes = append(block.Bytes, compressed...)
+	rq.Body = block.Bytes
+	return nil
+}
+
+// reserveToRestore checks the sizes that a body declares, and gives scratch room for the message and its Snappy block.
+func (rq *request) reserveToRestore(body *compact.Body, scratch *decode.Buffer) error {
+	o, size := rq.options, int64(body.MessageBytes())
+	if size > o.MaxDecodedBytes {
+		return route.Refuse(route.TooLarge, fmt.Sprintf("the body is larger than %d bytes when decoded", o.MaxDecodedBytes))
+	}
+	room := size + int64(s2.MaxEncodedLen(int(size)))
+	need := room + body.WorkingBytes()
+	if need+2*o.MaxBodyBytes > o.MaxInflightBytes { // the received body and the final block need memory too
+		return route.Refuse(route.TooLarge, fmt.Sprintf("decoding takes %d bytes of memory; send smaller requests", need))
+	}
+	if !scratch.Reserve(need) {
+		return decode.ErrOverloaded
+	}
+	scratch.Bytes = slices.Grow(scratch.Bytes, int(room))
+	return nil
+}
+
+// dictionaryBytes returns the memory that the dictionaries take on this node.
+func (h *Handler) dictionaryBytes() float64 {
+	if l := h.leadership.Load(); l != nil {
+		return float64(l.dictionaries.Bytes())
+	}
+	return 0
 }

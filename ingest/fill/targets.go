@@ -261,3 +261,144 @@ func (g *target) recordUp(from, current sourceID, s wire.Sample) {
 	}
 	p.lastGood = s.Time
 }
+
+const (
+	stepMax = 10 * 60_000
+	// slowestInterval is the longest scrape interval that the waits for a standby allow for.
+	slowestInterval = 5 * 60_000
+	// A confirmed interval is replaced when another distance between scrapes occurs this many times in a row. A longer
+	// interval is accepted sooner, because a standby's scrapes are stored between the current source's until it is
+	// known. Two consecutive holes of the same length are rare.
+	repeatsToShorten  = 3
+	repeatsToLengthen = 2
+)
+
+// step learns the interval of a target from the distances between the scrapes of a source. Neither a late scrape
+// nor a hole changes it.
+type step struct {
+	usual int32 // milliseconds; 0: not known
+	// other is the last distance that differed from usual, or 0. Until isConfirmed, it is the distance before usual.
+	other int32
+	// slowest is the interval of the slowest endpoint if several share the target's `up`, or 0; see endpoints.go.
+	slowest int32
+	// ofSeries is the last distance between two samples of an exposed series before the interval was confirmed, or 0.
+	ofSeries int32
+	repeats  uint8 // how often other has occurred in a row
+	// isConfirmed means that the same distance has occurred twice in a row, so that usual is more than a guess.
+	isConfirmed bool
+	// isThinned means that a healthy source leaves out single scrapes; see federation.go.
+	isThinned bool
+	// seemsSlow means that the target has been known for over a minute before any source scraped it twice.
+	seemsSlow bool
+}
+
+// interval returns the time that a source usually takes from one scrape to the next, in milliseconds, or 0.
+func (s step) interval() int64 {
+	if s.isThinned {
+		return s.measured() * 3 / 2
+	}
+	return max(s.measured(), int64(s.slowest))
+}
+
+// measured returns the target's scrape interval in milliseconds, or 0, without the allowance for federation. Until the
+// interval is confirmed, it is the shorter of the last two distances, because the longer one may be a hole.
+func (s step) measured() int64 {
+	if s.isConfirmed || s.other == 0 {
+		return int64(s.usual)
+	}
+	return int64(min(s.usual, s.other))
+}
+
+// isAbout reports whether the distance d is within an eighth of usual.
+func isAbout(d, usual int32) bool { return max(d-usual, usual-d) <= usual/8 }
+
+// record learns from the distance between two consecutive scrapes of one source.
+func (s *step) record(distance int64) {
+	d := int32(min(distance, stepMax))
+	switch {
+	case isAbout(d, s.usual) && d < offsetMax && !s.isConfirmed && s.repeats == 0:
+		// A second endpoint in the middle of an interval also gives the same short distance twice, so a third is
+		// needed.
+		s.other = d
+		s.repeats = 1
+		return
+	case isAbout(d, s.usual): // the scrape is on time
+		s.confirm()
+		return
+	case !s.isConfirmed: // the target is new, and its latest distance is the best guess
+		s.other = s.usual
+		s.repeats = 0
+		s.usual = d
+		return
+	}
+	// A late scrape or a hole causes such a distance once. Only a changed scrape_interval causes it again and again.
+	repeats := uint8(1)
+	if isAbout(d, s.other) {
+		repeats += s.repeats
+	}
+	needed := uint8(repeatsToShorten)
+	if d > s.usual {
+		needed = repeatsToLengthen
+	}
+	if repeats >= needed {
+		s.usual = d
+		s.confirm()
+		return
+	}
+	s.other = d
+	s.repeats = repeats
+}
+
+// confirm accepts usual as the interval, and forgets any other distance.
+func (s *step) confirm() {
+	s.isConfirmed = true
+	s.other = 0
+	s.repeats = 0
+}
+
+// Suppose that a pair federates every 15 s from a server that scrapes every 10 s. Each replica gets two out of three
+// scrapes, so its samples are alternately 10 s and 20 s apart, and the other replica often has the scrape in between.
+// Neither has missed anything. This happens whenever the federation interval is between one and two scrape intervals.
+//
+// A federated target is recognized by a scrape that has the same timestamp in two sources. The target that federates it
+// has no samples with the timestamps of its own scrapes.
+
+// federatingMax bounds the targets that are remembered as federating. Only their intervals matter.
+const federatingMax = 16
+
+// mayFederate reports whether a target looks like a /federate endpoint: some source scrapes it successfully, but no
+// recent sample has the timestamp of its scrapes, because federated samples keep their original timestamps.
+func (g *target) mayFederate() bool {
+	hasSamples := g.fullness.now.samples > 0 || g.fullness.before.samples > 0
+	return !hasSamples && slices.ContainsFunc(g.sources, presence.isUp)
+}
+
+// recordFederation updates what is known about federation from a scrape of the target at position. It is called when
+// the scrape's first sample or its `up` arrives. If two sources have had a scrape of the target with the same
+// timestamp, and some federating target has an interval that would skip scrapes, the target is marked as thinned. Its
+// interval then counts as 1.5 times as long, so that a skipped scrape is not a hole.
+func (ts *targets) recordFederation(position uint32, sc *scrape) {
+	g := &ts.list[position]
+	if g.mayFederate() && !slices.Contains(ts.federating, position) {
+		// This target looks like a /federate endpoint. It is listed in place of those that no longer do.
+		ts.federating = slices.DeleteFunc(ts.federating, func(at uint32) bool { return !ts.list[at].mayFederate() })
+		if len(ts.federating) < federatingMax {
+			ts.federating = append(ts.federating, position)
+		}
+	}
+	other := g.after(sc.time, func(other *scrape) bool { return other.source != sc.source || other.time > sc.time })
+	if other != nil && other.time == sc.time { // two servers have the same timestamp, so both have it from a third
+		g.looksFederated = true
+	}
+	// It is not known through which endpoint the target is federated, so any that skips scrapes counts.
+	g.step.isThinned = g.looksFederated && slices.ContainsFunc(ts.federating, func(at uint32) bool {
+		return at != position && ts.list[at].mayThin(g)
+	})
+}
+
+// mayThin reports whether a target may federate another one, and leave out some of its scrapes. That happens if g's
+// interval is between one and two intervals of the federated target, and is assumed while g's interval is unknown.
+func (g *target) mayThin(federated *target) bool {
+	own, other := g.step.measured(), federated.step.measured()
+	return g.mayFederate() && (own == 0 || own > other+other/16 && own < 2*other)
+}

@@ -151,3 +151,120 @@ func (c *cycle) readBuffered(q *request, use func(*decode.Request, Body) error) 
 		return use(rq, Body{Request: &rq.Scan.Request, Hashes: rq.Hashes()})
 	})
 }
+
+// storeImports writes the suspected imports that have no series in the log. It handles as many as fit into one search.
+// The series that the log does have are remembered, so that later requests with them are not suspected again.
+func (c *cycle) storeImports(ctx context.Context) error {
+	suspects, search, err := c.searchSuspects(ctx)
+	if err != nil || len(suspects) == 0 {
+		return err
+	}
+	c.locked(func() { c.server.imports.AddKnown(search.Found()) })
+	var imports []*request
+	for _, q := range suspects {
+		isImport := false
+		err := c.readBuffered(q, func(_ *decode.Request, body Body) error {
+			isImport = search.IsImport(body)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		q.isSuspect = isImport
+		if isImport {
+			imports = append(imports, q)
+		}
+	}
+	return c.storeUnlogged(ctx, imports, logscan.All, "old samples of new series")
+}
+
+// searchSuspects returns the next suspected imports, and the result of searching the log for their series. It clears
+// the suspicion of requests that have turned out to be a backlog of scrapes, and passes over those that still may.
+func (c *cycle) searchSuspects(ctx context.Context) (suspects []*request, search *Search, err error) {
+	search = new(Search)
+	hasRoom := true
+	for _, q := range c.requests {
+		if q.isSuspect && c.isBacklogOfScrapes(q) {
+			q.isSuspect = false
+		}
+		if !q.isSuspect || !hasRoom || c.mayBeBacklogOfScrapes(q) {
+			continue
+		}
+		err := c.readBuffered(q, func(_ *decode.Request, body Body) error {
+			hasRoom = search.Add(body)
+			return nil
+		})
+		if err != nil {
+			return nil, nil, err
+		}
+		suspects = append(suspects, q)
+	}
+	if len(suspects) == 0 {
+		return nil, nil, nil
+	}
+	return suspects, search, c.readLog(ctx, func(*logscan.Entry) bool { return true }, search.AddLogged)
+}
+
+// storeUnrelated handles a sender that has no replica: it writes the samples that the table has left for late batches.
+// The table's fills and these batches together store everything that the sender sends, so the rules for imports and
+// gaps are skipped: each request is marked as not a suspect, and as examined for all gaps.
+func (c *cycle) storeUnrelated(ctx context.Context) error {
+	var left []*request
+	for _, q := range c.requests {
+		q.isSuspect = false
+		for i := range c.gaps {
+			q.lastGap = max(q.lastGap, c.gaps[i].ID)
+		}
+		if q.hasLate.Load() {
+			left = append(left, q)
+		}
+	}
+	filter := func(rq *decode.Request) (before []int64, isSettled bool) {
+		body := c.bodyOf(rq)
+		c.deps.Tables.Inspect(ctx, c.source.Group, func(t *fill.Table) { before, isSettled = t.LateBefore(body, c.source.Name) })
+		return before, isSettled
+	}
+	return c.storeUnlogged(ctx, left, filter, "samples that arrived after newer ones of their series")
+}
+
+// vmagent sends new samples before its backlog. If pods or labels have changed in the meantime, the log has none of the
+// backlog's series, and the backlog looks like an import. The difference is that a backlog of scrapes includes `up`. A
+// large target fills whole requests, so its `up` may arrive up to upBefore earlier or upAfter later.
+const (
+	upBefore = time.Minute
+	upAfter  = 20 * time.Second
+)
+
+// mayRepeatReplica reports whether another source may have delivered the samples of an old request. That is possible if
+// the request has series that look scraped, its source has a name, and its group has had replicas.
+func (c *cycle) mayRepeatReplica(q *request) bool {
+	return q.hasTargets && !fill.IsUnnamed(c.source.Name) && c.deps.State.HasHadReplicas(c.source.Group)
+}
+
+// isBacklogOfScrapes reports whether a request that looks like an import arrived together with old samples of `up`, and
+// another source may already have delivered its samples. Such a request is not stored as an import.
+func (c *cycle) isBacklogOfScrapes(q *request) (is bool) {
+	c.locked(func() { is = c.server.oldScrapesAt >= q.item.Arrived-upBefore.Microseconds() })
+	return is && c.mayRepeatReplica(q)
+}
+
+// mayBeBacklogOfScrapes reports whether isBacklogOfScrapes may still become true. The request must then wait, because
+// the old `up` samples may be in a later request.
+func (c *cycle) mayBeBacklogOfScrapes(q *request) bool {
+	return c.ageOf(q.item) < upAfter && c.mayRepeatReplica(q)
+}
+
+// giveUpBacklogIfCrowded is for a source that is not yet known to be a replica or unrelated. If the buffer is half
+// full, it lets the source's old backlog leave the buffer. The source can be classified only after it has caught up,
+// which a full buffer would prevent.
+func (c *cycle) giveUpBacklogIfCrowded() {
+	if !c.deps.Standbys.IsHalfFull() {
+		return
+	}
+	for _, q := range c.requests {
+		if q.item.Tally.Has(standby.OldBacklog) {
+			q.hasLate.Store(false)
+			q.isSuspect = false
+		}
+	}
+}

@@ -1,18 +1,3 @@
-// This part of logscan finds the samples of buffered requests that are missing from the log, by series and exact timestamp.
-//
-// A table or a cutoff knows only the newest sample of a series, which is not enough for a sender that sends out of
-// order. Request ids do not help either: a second path, and some retries, split the same samples into different
-// requests. Only the log shows which samples were taken from a server, and a new leader can read it too. Samples that
-// the log no longer has are stored again.
-//
-// # Terms
-//
-// See GLOSSARY.md for the shared terms. In this package:
-//
-//   - item: one request in the standby buffer.
-//   - search: one comparison of some buffered requests with the recent log. Its result is Samples, whose map lacking
-//     has the samples that the log has not shown, each with the first request that contains it.
-
 package logscan
 
 import (

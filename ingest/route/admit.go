@@ -4,11 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/commit"
 	"github.com/highlander-io/highlander/ingest/merge"
 	"github.com/highlander-io/highlander/ingest/standby"
 	"github.com/highlander-io/highlander/ingest/tracker"
+	"github.com/highlander-io/highlander/internal/periodic"
 	"github.com/highlander-io/highlander/internal/wire"
 )
 
@@ -176,4 +180,48 @@ func (r *Router) write(ctx context.Context, rq *Request, turn merge.Turn) (Answe
 		a.Outcome, a.Reason = rq.outcomeOfBadSeries(rejected, len(rq.Scan.Series))
 	}
 	return a, nil
+}
+
+// Hundreds of small servers send a small request every few seconds, each at another moment. Its round of replication,
+// its fsync and its delivery then cost far more than its samples. Requests that continue together share these.
+const (
+	gatherInterval = 100 * time.Millisecond
+	gatherSources  = 100
+	gatherBytesMax = 32 << 10
+)
+
+// awaitOthers delays a small request until the next beat, if there are many sources. A source that catches up does not
+// pause between its requests, and never waits. Nor does a relay, whose requests may follow each other in one queue.
+func awaitOthers(rq *Request) {
+	isFromServer := rq.From.Sender == "Prometheus" && !rq.isPart
+	if isFromServer && len(rq.Body) <= gatherBytesMax && rq.seen.IsOneOfMany(gatherSources) {
+		time.Sleep(periodic.Until(gatherInterval))
+	}
+}
+
+// HeaderPair represents VictoriaMetrics' two tenant headers in the replicated state. Such tenants are named
+// ACCOUNT:PROJECT.
+const HeaderPair = "Accountid:Projectid"
+
+// TenantState knows the headers in which the destinations get a tenant.
+type TenantState interface {
+	TenantHeaders(tenant string) []string
+}
+
+// commitTenantHeaders records the request's tenant headers in the state if they are new. It must run before any of the
+// request's samples is accepted. The destinations send the tenant to the storage in the same headers.
+func (r *Router) commitTenantHeaders(ctx context.Context, rq *Request) error {
+	state, tenant := r.deps.State, rq.From.Group.Tenant
+	isMissing := func(header string) bool { return !slices.Contains(state.TenantHeaders(tenant), header) }
+	for range rq.TenantHeaders { // check again after each command: the first one for a new tenant removes its default header
+		i := slices.IndexFunc(rq.TenantHeaders, isMissing)
+		if i < 0 {
+			break
+		}
+		err := commit.Command(ctx, r.deps.Log, &fsm.TenantOp{Tenant: tenant, Header: rq.TenantHeaders[i], Time: r.deps.Now().UnixMilli()})
+		if err != nil {
+			return fmt.Errorf("the header of the tenant is not committed, try again: %w", err)
+		}
+	}
+	return nil
 }

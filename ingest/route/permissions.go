@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/tracker"
 )
 
@@ -67,4 +68,10 @@ func matchesPattern(pattern, name string) bool {
 		_, rest, ok = strings.Cut(rest, part)
 	}
 	return ok && strings.HasSuffix(rest, parts[last])
+}
+
+// CheckAccess returns an error if the client may not write to a group. If the group has no name, only its tenant is
+// checked.
+func (e *Envelope) CheckAccess(id fsm.GroupID) error {
+	return e.checkPermission(&tracker.Request{Group: id, Source: id.Name}) // any source makes it check the group
 }

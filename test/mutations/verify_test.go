@@ -161,7 +161,7 @@ var ofVerify = []mutation{
 	},
 	{
 		name:     "a second attempt repeats what the storage does not show",
-		file:     tools + "shown.go",
+		file:     tools + "refill.go",
 		old:      `stored.Load() < plan.expectedStored`,
 		new:      `stored.Load() < plan.expectedStored-1`,
 		caughtBy: in(tools+"refill", "NoSecondAttemptSendsIfOneSampleIsNotShown"),

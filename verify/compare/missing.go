@@ -208,3 +208,102 @@ func (c *comparison) scrapesWithout(x *series, v *version, i, other int) bool {
 	})
 	return !hasIt && isReached(v.Samples[i])
 }
+
+// place describes where a server's sample would lie among the stored timestamps.
+type place struct {
+	before, after int64 // the distances to its neighbours; forever if there is none
+	filled        int64 // how much of the hole before it has just been filled
+	// isAmongOwn is set if both neighbours are samples of the same server, so that this sample was
+	// skipped between them. That proves a hole only for the current server, because federated samples
+	// have the same timestamps on all servers.
+	isAmongOwn bool
+}
+
+// isHole reports whether the storage is missing a sample at this place, for a series with this interval.
+//
+// That is certain if both neighbours come from the same authoritative server as the sample (isAmongOwn). Otherwise the
+// sample needs room between its neighbours, and the whole hole, including the part already filled, must be clearly
+// longer than an interval. A change of server can stretch the distance between two samples to 1.5 intervals, which is
+// not a hole. A missing neighbour counts as one interval away.
+func (p place) isHole(interval int64) bool {
+	if p.isAmongOwn {
+		return true
+	}
+	before, after := p.before, p.after
+	if before == forever {
+		before = interval
+	}
+	if after == forever {
+		after = interval
+	}
+	return holes.HasRoom(before, after, interval) && holes.IsClearHole(p.filled+before+after, interval)
+}
+
+// addSamples calls accept for each sample in own whose time is not in have. It returns have merged with the times of
+// the accepted samples. An accepted sample counts as a neighbour of the next one. own holds the samples of one server,
+// and have the sorted times that are stored or already filled. accept gets the sample's index in own and its distances
+// to its neighbours, and decides whether it fills a hole.
+func addSamples(have []int64, own []Sample, accept func(i int, at place) bool) []int64 {
+	all := make([]int64, 0, max(len(have), len(own)))
+	next := 0 // the index in have of the neighbour after the sample
+	lastOwn := int64(-forever)
+	filled := int64(0)
+	isNextOwn := false
+	lookedUp := -1 // the value of next for which isNextOwn holds
+	for i, s := range own {
+		for next < len(have) && have[next] <= s.T {
+			all = append(all, have[next])
+			next++
+			filled = 0
+		}
+		at := place{before: forever, after: forever, filled: filled, isAmongOwn: true}
+		if len(all) > 0 {
+			last := all[len(all)-1]
+			at.before = s.T - last
+			at.isAmongOwn = last == lastOwn
+		}
+		if at.before == 0 {
+			lastOwn = s.T
+			continue
+		}
+		if next < len(have) {
+			at.after = have[next] - s.T
+			if at.isAmongOwn && lookedUp != next {
+				lookedUp = next
+				isNextOwn = hasTime(own[i:], have[next])
+			}
+			at.isAmongOwn = at.isAmongOwn && isNextOwn
+		}
+		if accept(i, at) {
+			all = append(all, s.T)
+			filled = min(filled+at.before, forever)
+			lastOwn = s.T
+		}
+	}
+	return append(all, have[next:]...)
+}
+
+// samePush is the largest difference between the timestamps of one reading that an application pushes to two servers.
+//
+// Behind a load balancer, server a may get the pushes of 10:00 and 10:02, and server b those of 10:01 and 10:03. Judged
+// by its own interval, neither has a hole, so each push is checked individually.
+const samePush = second / 2
+
+// isPushed reports whether a series for which no target was found counts as pushed by an application, rather than as a
+// rule result or an alert. Pushed samples have no regular interval, so each is checked individually.
+func (s *Site) isPushed(series *Series) bool {
+	if !series.MayBePushed || series.traits().Has(holes.Rule|holes.Alert) {
+		return false
+	}
+	// cAdvisor sets timestamps, and may overwrite labels of its target, but it keeps the job and the instance.
+	return !slices.ContainsFunc(s.byInstance[series.Instance()], func(g *target) bool { return g.Job == series.Job() })
+}
+
+// whyWithholdPushed returns why a standby's pushed sample is not sent, or "" if pushed samples are wanted. A server
+// lists only its current rules, so the sample may really be the result of a rule that has since been removed.
+func (c *comparison) whyWithholdPushed() Kind {
+	if c.view.WantsPushed {
+		return ""
+	}
+	return Pushed
+}

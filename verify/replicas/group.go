@@ -110,3 +110,69 @@ func (g *Group) differingLabels() []string {
 	}
 	return slices.Sorted(maps.Keys(names))
 }
+
+// NewestStored returns the time of the group's newest scrape in p that the storage shows, or 0. It judges by a few
+// series, preferably `up`, and also returns the latest samples that the servers have of these series.
+func (g *Group) NewestStored(ctx context.Context, p compare.Period) (newest int64, scraped []compare.Series, err error) {
+	for _, step := range compare.StepsAway(p.To, p.From) {
+		for _, s := range g.Servers {
+			some, err := s.someSeries(ctx, compare.Period{From: step.To - probeLength, To: step.To})
+			if err != nil {
+				return 0, nil, err
+			}
+			scraped = append(scraped, some...)
+		}
+		stored, err := g.QueryStored(ctx, fetch.Query{Period: step, IsNarrow: true}, scraped)
+		for i := range stored {
+			newest = max(newest, compare.SpanOf(stored[i].Samples).To-1)
+		}
+		if err != nil || newest > 0 {
+			return newest, scraped, err
+		}
+	}
+	return 0, scraped, nil
+}
+
+// lastScrape is the newest successful scrape of a job. It is zero if all scrapes have failed.
+type lastScrape struct {
+	at       int64
+	instance string
+}
+
+// findLastScrapes records the newest successful scrape of each job, and of the whole server. It searches back from the
+// present, and stops at the first period that has any `up`, including series that a rule drops.
+func (s *Server) findLastScrapes(ctx context.Context) error {
+	s.lastScrapes = map[string]lastScrape{}
+	for _, step := range compare.StepsAway(s.group.LocatedAt, s.group.Oldest) {
+		read := s.NewRead(step, fetch.IsUp)
+		read.Name = func(set labels.Labels) (compare.Series, bool) { return s.SeriesOf(set), true }
+		read.Keep = func(up compare.Series) bool {
+			last := s.lastScrapes[up.Job()]
+			for _, scrape := range up.Samples {
+				if scrape.V != 0 && scrape.T > last.at {
+					last = lastScrape{scrape.T, up.Instance()}
+				}
+			}
+			s.lastScrapes[up.Job()] = last
+			s.scrapedAt = max(s.scrapedAt, last.at)
+			return false
+		}
+		if _, err := s.Read(ctx, read); err != nil || len(s.lastScrapes) > 0 {
+			return err
+		}
+	}
+	return nil
+}
+
+// latestTime returns the newest time at which the storage can be expected to have the group. That is the time of the
+// run, or just after the servers' last successful scrape if that was at least a minute earlier.
+func (g *Group) latestTime() int64 {
+	var last int64
+	for _, s := range g.Servers {
+		last = max(last, s.scrapedAt)
+	}
+	if last == 0 || g.LocatedAt-last < minute {
+		return g.LocatedAt
+	}
+	return last + 1
+}

@@ -2,7 +2,9 @@ package replicas
 
 import (
 	"context"
+	"maps"
 	"slices"
+	"sync"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -108,4 +110,83 @@ func renamed(sets []labels.Labels, suffix string) (originals map[uint64]labels.L
 		withSuffix = append(withSuffix, part)
 	}
 	return originals, withSuffix
+}
+
+// A node delivers a native histogram with custom buckets as a classic histogram whenever it sends remote write 1.0. Its
+// configuration does not show when that was, so either form counts as stored. A refill sends the native form, and the
+// node converts it as it does live samples, after the destination's rules have seen its native name.
+
+// withCustomBuckets returns the label sets of the native histograms with custom buckets in a list.
+func withCustomBuckets(list []compare.Series) (sets []labels.Labels) {
+	for i := range list {
+		if list[i].HasCustomBuckets && !list[i].Labels.IsEmpty() {
+			sets = append(sets, list[i].Labels)
+		}
+	}
+	return sets
+}
+
+// joinForms adds the samples of classic histograms to the stored series with the same labels, or appends them. A time
+// that both forms have counts once.
+func joinForms(stored, classic []compare.Series) []compare.Series {
+	if len(classic) == 0 {
+		return stored
+	}
+	index := map[uint64]int{}
+	for i := range stored {
+		index[stored[i].Labels.Hash()] = i
+	}
+	for _, series := range classic {
+		i, isNative := index[series.Labels.Hash()]
+		if !isNative {
+			stored = append(stored, series)
+			continue
+		}
+		native := stored[i].Samples
+		stored[i].Samples = slices.Concat(native, slices.DeleteFunc(series.Samples, func(s compare.Sample) bool {
+			return len(compare.Within(native, compare.Period{From: s.T, To: s.T + 1})) > 0
+		}))
+		compare.SortByTime(stored[i].Samples)
+	}
+	return stored
+}
+
+// convertedMax bounds the number of metrics that a report names.
+const convertedMax = 1000
+
+// convertedMetrics collects the native histograms that a server sends as classic ones, with convert_nhcb_to_classic.
+// They are stored as series that no server has, so they are neither checked nor refilled.
+type convertedMetrics struct {
+	mu    sync.Mutex
+	names map[string]bool
+}
+
+// add records the metric of a native histogram that a read has skipped because the server sends it as a classic
+// histogram. It keeps at most convertedMax names.
+func (c *convertedMetrics) add(series *compare.Series) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.names == nil {
+		c.names = map[string]bool{}
+	}
+	if len(c.names) < convertedMax {
+		c.names[series.Metric()] = true
+	}
+}
+
+// list returns the names of the native histograms that the server sends as classic ones, in no order.
+func (c *convertedMetrics) list() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Collect(maps.Keys(c.names))
+}
+
+// ConvertedHistograms returns the sorted names of the metrics that reads have skipped because a server converts them.
+// With convert_nhcb_to_classic, the storage has classic series that no server has, so they cannot be compared.
+func (g *Group) ConvertedHistograms() (names []string) {
+	for _, s := range g.Servers {
+		names = append(names, s.converted.list()...)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
