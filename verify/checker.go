@@ -1,6 +1,7 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ import (
 const (
 	second = 1000
 	minute = 60 * second
+	hour   = 60 * minute
 )
 
 // Options say what to compare.
@@ -116,8 +118,8 @@ func (c *Checker) prepare(ctx context.Context, p compare.Period) error {
 
 // newWalk returns a walk over a group that knows the scope's backlog, and passes the scope's gaps to the group's judge.
 // With needsSample, each window also reads a series of each job and metric, even if `up` is complete.
-func (c *Checker) newWalk(g *replicas.Group, scope Scope, needsSample bool) *Walk {
-	o := WalkOptions{NeedsSample: needsSample, Reads: c.options.Reads, SliceWeight: c.options.SliceWeight, Now: c.options.Now}
+func (c *Checker) newWalk(g *replicas.Group, scope Scope, needsSample bool) *walk {
+	o := walkOptions{NeedsSample: needsSample, Reads: c.options.Reads, SliceWeight: c.options.SliceWeight, Now: c.options.Now}
 	if scope.Backlog != nil {
 		o.Backlog = append(scope.Backlog(g.Tenant, g.Name), scope.Buffers.periodsOf(g.ID())...)
 	}
@@ -127,7 +129,11 @@ func (c *Checker) newWalk(g *replicas.Group, scope Scope, needsSample bool) *Wal
 		c.judges[g].SetGaps(gaps)
 		o.Refilled = slices.Concat(o.Refilled, gaps.Refilled)
 	}
-	return NewWalk(g, c.judges[g], o)
+	return &walk{
+		group: g, judge: c.judges[g], options: o, length: hour,
+		sample: sample{map[string][]compare.Series{}, map[string]jobSize{}},
+		size:   sliceSize{weight: cmp.Or(o.SliceWeight, sliceWeight)},
+	}
 }
 
 // CountServers returns how many servers of a group are read.
@@ -184,14 +190,14 @@ func (c *Checker) verify(ctx context.Context, scope Scope, selectors [][]*labels
 		if err := g.FindMerged(ctx, scope.Period, t.addFindings); err != nil {
 			return nil, err
 		}
-		err := reading.Windows(ctx, scope.Period, func(w *Window) error {
+		err := reading.windows(ctx, scope.Period, func(w *window) error {
 			defer meter.finish(w.Period)
 			t.recordServers(w)
-			if len(selectors) > 0 || w.IsSmall(scope.Period) {
-				return w.Sweep(ctx, Sweep{Selectors: selectors, Use: t.use, Progress: meter.within(w.Period)})
+			if len(selectors) > 0 || w.isSmall(scope.Period) {
+				return w.sweep(ctx, sweep{Selectors: selectors, Use: t.use, Progress: meter.within(w.Period)})
 			}
 			t.checked.IsEverySeries = false
-			return w.CheckOverview(ctx, t.use)
+			return w.checkOverview(ctx, t.use)
 		})
 		if err == nil {
 			err = c.explainEmpty(g, t)

@@ -128,7 +128,7 @@ func (c *Checker) EstimateAll(ctx context.Context, plans []*Plan) (total int, er
 
 // recordScraped adds the parts of a window in which a server has scraped to the plan. Only these can be closed later,
 // because for any other time the servers cannot show what the storage should have.
-func (p *Plan) recordScraped(w *Window) {
+func (p *Plan) recordScraped(w *window) {
 	for _, scraped := range w.Site.Scraped() {
 		if scraped = compare.Clip(scraped, w.Period); scraped.From < scraped.To {
 			p.scraped = append(p.scraped, scraped)

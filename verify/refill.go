@@ -61,7 +61,7 @@ func (c *Checker) Refill(ctx context.Context, scope Scope, plans []*Plan, send S
 		f.judge = c.judges[f.plan.group]
 		reading := c.newWalk(f.plan.group, scope, false)
 		for _, p := range f.plan.Periods {
-			err := reading.Windows(ctx, p, func(w *Window) error {
+			err := reading.windows(ctx, p, func(w *window) error {
 				defer meter.finish(w.Period)
 				return f.fillWindow(ctx, w, meter.within(w.Period))
 			})
@@ -91,15 +91,15 @@ type filler struct {
 
 // fillWindow sends the fills of a window. It sends `up` last, so that a scrape left incomplete by an interruption still
 // counts as missing in the next run.
-func (f *filler) fillWindow(ctx context.Context, w *Window, progress func(float64)) error {
+func (f *filler) fillWindow(ctx context.Context, w *window, progress func(float64)) error {
 	f.ups = nil
-	s := Sweep{Use: f.use, Progress: progress}
+	s := sweep{Use: f.use, Progress: progress}
 	if f.options.SendsOnlyMatching {
 		s.Selectors = f.options.Selectors
 	} else {
 		f.plan.recordScraped(w)
 	}
-	if err := w.Sweep(ctx, s); err != nil {
+	if err := w.sweep(ctx, s); err != nil {
 		return err
 	}
 	return f.sendFills(ctx, f.ups)
@@ -245,13 +245,13 @@ func (b *body) add(series *compare.Series, samples []compare.Sample) (rest []com
 func (c *Checker) ShowsAllSent(ctx context.Context, scope Scope, plans []*Plan) (bool, error) {
 	for _, plan := range plans {
 		var stored atomic.Int64
-		count := Sweep{Progress: func(float64) {}, Use: func(_ context.Context, result compare.Result) error {
+		count := sweep{Progress: func(float64) {}, Use: func(_ context.Context, result compare.Result) error {
 			stored.Add(countStored(result))
 			return nil
 		}}
 		reading := c.newWalk(plan.group, scope, false)
 		for _, p := range plan.Periods {
-			if err := reading.Windows(ctx, p, func(w *Window) error { return w.Sweep(ctx, count) }); err != nil {
+			if err := reading.windows(ctx, p, func(w *window) error { return w.sweep(ctx, count) }); err != nil {
 				return false, err
 			}
 		}

@@ -23,7 +23,7 @@ const (
 // tally adds up the results of a group.
 type tally struct {
 	group     *replicas.Group
-	walk      *Walk
+	walk      *walk
 	countsUps bool // `up` is counted separately from the other series
 
 	mu          sync.Mutex
@@ -52,7 +52,7 @@ type period struct {
 	delay     int64
 }
 
-func newTally(g *replicas.Group, w *Walk, countsUps bool) *tally {
+func newTally(g *replicas.Group, w *walk, countsUps bool) *tally {
 	return &tally{
 		group: g, walk: w, countsUps: countsUps,
 		periods: map[compare.Kind][]*period{}, checked: Checked{IsEverySeries: true},
@@ -63,7 +63,7 @@ func newTally(g *replicas.Group, w *Walk, countsUps bool) *tally {
 
 // recordServers records which servers have scraped in a window, and when. The report names the servers without any
 // scrape, and only time with scrapes counts as verified.
-func (t *tally) recordServers(w *Window) {
+func (t *tally) recordServers(w *window) {
 	t.scrapedIn = append(t.scrapedIn, w.Site.Scraped()...)
 	for server, list := range w.Ups {
 		for i := range list {
@@ -112,7 +112,7 @@ func (t *tally) estimateMissing() (total int) {
 	for job, found := range t.missing {
 		others := found.others
 		if !t.checked.IsEverySeries {
-			others = t.walk.Extrapolate(job, found.ups, found.others)
+			others = t.walk.extrapolate(job, found.ups, found.others)
 		}
 		total += found.ups + others
 	}

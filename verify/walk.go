@@ -1,7 +1,6 @@
 package verify
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -17,14 +16,8 @@ import (
 	"github.com/highlander-io/highlander/verify/replicas"
 )
 
-// Times are in milliseconds.
-const (
-	walkSecond = 1000
-	hour       = 3600 * walkSecond
-)
-
-// WalkOptions say how a group is read.
-type WalkOptions struct {
+// walkOptions say how a group is read.
+type walkOptions struct {
 	Backlog     []compare.Period // whose samples may still arrive without a refill
 	Refilled    []compare.Period // in which any stored scrape comes from a refill
 	NeedsSample bool             // each window reads its sample, also where `up` is complete
@@ -33,33 +26,24 @@ type WalkOptions struct {
 	Now         func() time.Time
 }
 
-// Walk iterates over the periods of one group, and carries what it learns from one window to the next.
-type Walk struct {
+// walk iterates over the periods of one group, and carries what it learns from one window to the next.
+type walk struct {
 	group   *replicas.Group
 	judge   *absence.Judge
-	options WalkOptions
+	options walkOptions
 	sample  sample
 	size    sliceSize
 	length  int64 // of a window
 }
 
-// NewWalk returns a walk that has read nothing yet.
-func NewWalk(g *replicas.Group, judge *absence.Judge, o WalkOptions) *Walk {
-	return &Walk{
-		group: g, judge: judge, options: o, length: hour,
-		sample: sample{map[string][]compare.Series{}, map[string]jobSize{}},
-		size:   sliceSize{weight: cmp.Or(o.SliceWeight, sliceWeight)},
-	}
-}
-
-// Windows calls visit for each window of p. Windows are aligned to full hours, or to fractions of an hour if an hour
+// windows calls visit for each window of p. They are aligned to full hours, or to fractions of an hour if an hour
 // has too many samples. Each window continues the previous one's timeline of current servers, so that a long gap is
 // refilled from one server.
-func (w *Walk) Windows(ctx context.Context, p compare.Period, visit func(*Window) error) error {
+func (w *walk) windows(ctx context.Context, p compare.Period, visit func(*window) error) error {
 	var earlier *compare.Timeline
 	for from := p.From; from < p.To; {
 		part := compare.Period{From: from, To: min(from-from%w.length+w.length, p.To)}
-		next := &Window{
+		next := &window{
 			Period: part, group: w.group, judge: w.judge, options: w.options, sample: w.sample, size: &w.size,
 			weightMax: w.weightMax(), reading: make(chan struct{}, max(w.options.Reads, 1)),
 		}
@@ -84,17 +68,17 @@ func (w *Walk) Windows(ctx context.Context, p compare.Period, visit func(*Window
 }
 
 // weightMax returns the weight limit for a window, or 0 (no limit) if the window cannot be divided further.
-func (w *Walk) weightMax() int {
+func (w *walk) weightMax() int {
 	if w.length > windowMin {
 		return upWeightMax
 	}
 	return 0
 }
 
-// Extrapolate estimates how many samples of a job, other than `up`, are missing. ups and others are the missing samples
+// extrapolate estimates how many samples of a job, other than `up`, are missing. ups and others are the missing samples
 // found in `up` and in the sampled series. A missing `up` stands for all series of a target. Otherwise each sampled
 // series stands for the average number of series per metric.
-func (w *Walk) Extrapolate(job string, ups, others int) int {
+func (w *walk) extrapolate(job string, ups, others int) int {
 	size := w.sample.sizes[job]
 	if ups > 0 { // whole scrapes are missing
 		return max(others, ups*size.perTarget)
@@ -108,15 +92,15 @@ const (
 	upWeightMax = 800_000
 )
 
-// Window is a period for which the targets and the current servers (the Site) are known.
-type Window struct {
+// window is a period for which the targets and the current servers (the Site) are known.
+type window struct {
 	Period compare.Period
 	Ups    [][]compare.Series // by server
 	Site   *compare.Site
 
 	group     *replicas.Group
 	judge     *absence.Judge
-	options   WalkOptions
+	options   walkOptions
 	sample    sample
 	size      *sliceSize
 	weightMax int           // of a server's series in the overview; 0 is no bound
@@ -127,14 +111,14 @@ type Window struct {
 }
 
 // withMargin widens a period, but not into the future.
-func (w *Window) withMargin(p compare.Period, margin int64) compare.Period {
+func (w *window) withMargin(p compare.Period, margin int64) compare.Period {
 	return compare.Period{From: p.From - margin, To: max(p.To, min(p.To+margin, w.options.Now().UnixMilli()))}
 }
 
 // read reads the window's overview, compares it, and sets w.Site and w.result. The overview has every `up`, and also
 // the sample if the options ask for it or `up` is not completely stored. earlier is the previous window's timeline, or
 // nil.
-func (w *Window) read(ctx context.Context, earlier *compare.Timeline) error {
+func (w *window) read(ctx context.Context, earlier *compare.Timeline) error {
 	if err := w.readUps(ctx); err != nil {
 		return err
 	}
@@ -170,7 +154,7 @@ func (w *Window) read(ctx context.Context, earlier *compare.Timeline) error {
 
 // compareWithSubstitutes adds what is known of the backlog and the storage to a view, and compares it. Series that are
 // stored under earlier labels count as stored. The result has no verdicts on its absences yet.
-func (w *Window) compareWithSubstitutes(ctx context.Context, v *compare.View, site func() *compare.Site) (compare.Result, error) {
+func (w *window) compareWithSubstitutes(ctx context.Context, v *compare.View, site func() *compare.Site) (compare.Result, error) {
 	v.Backlog = w.options.Backlog
 	v.Now = w.group.LocatedAt
 	v.DedupInterval = w.group.DedupInterval
@@ -179,7 +163,7 @@ func (w *Window) compareWithSubstitutes(ctx context.Context, v *compare.View, si
 
 // readUps reads every `up` of the window and its margins, from the servers and the storage, and starts the overview
 // with them. It includes the `up` series that a rule drops, because they still show when each target was scraped.
-func (w *Window) readUps(ctx context.Context) error {
+func (w *window) readUps(ctx context.Context) error {
 	seen := w.withMargin(w.Period, compare.MarginMax)
 	for _, s := range w.group.Servers {
 		read := s.NewRead(seen, fetch.IsUp)
@@ -198,7 +182,7 @@ func (w *Window) readUps(ctx context.Context) error {
 
 // instances returns the values of the instance label: first those without an `up` series, including "",
 // then those with one.
-func (w *Window) instances(ctx context.Context) (others, ofTargets []string, err error) {
+func (w *window) instances(ctx context.Context) (others, ofTargets []string, err error) {
 	hasUp := map[string]bool{}
 	for _, list := range w.Ups {
 		for i := range list {

@@ -11,12 +11,10 @@ import (
 	"github.com/highlander-io/highlander/verify/replicas"
 )
 
-const walkMinute = 60 * walkSecond
-
 // seriesOf returns one that is scraped between two minutes.
 func seriesOf(job, instance string, from, to int64) *compare.Series {
 	s := &compare.Series{Own: labels.FromStrings("__name__", "load", "job", job, "instance", instance)}
-	for t := from * walkMinute; t < to*walkMinute; t += 15 * walkSecond {
+	for t := from * minute; t < to*minute; t += 15 * second {
 		s.Samples = append(s.Samples, compare.Sample{T: t, V: 1})
 	}
 	return s
@@ -52,14 +50,14 @@ func TestWhichRunChecksEverySeries(t *testing.T) {
 		hours, oldest int64
 		want          bool
 	}{{300, 24, 0, true}, {300, 240, 0, true}, {8000, 24, 0, false}, {8000, 1, 0, true}, {8000, 24, 23, true}, {9000, 1, 0, false}} {
-		w := &Window{group: &replicas.Group{Oldest: c.oldest * hour}, size: &sliceSize{weight: sliceWeight}}
+		w := &window{group: &replicas.Group{Oldest: c.oldest * hour}, size: &sliceSize{weight: sliceWeight}}
 		w.sample.sizes = map[string]jobSize{"app": {targets: c.series / 100, perTarget: 99}}
-		expect.Equal(t, fmt.Sprint(c), w.IsSmall(compare.Period{To: c.hours * hour}), c.want)
+		expect.Equal(t, fmt.Sprint(c), w.isSmall(compare.Period{To: c.hours * hour}), c.want)
 	}
 }
 
 func TestWhichInstanceIsCheckedBehindAFilter(t *testing.T) {
-	w := &Window{sample: sample{sizes: map[string]jobSize{"app": {perTarget: 100}, "huge": {perTarget: behindFilterMax}}}}
+	w := &window{sample: sample{sizes: map[string]jobSize{"app": {perTarget: 100}, "huge": {perTarget: behindFilterMax}}}}
 	for _, c := range []struct {
 		kind compare.Kind
 		job  string

@@ -24,22 +24,22 @@ const (
 	behindFilterMax = 5000
 )
 
-// IsSmall reports whether the site is so small that a run over a period can check all its series. It estimates the
+// isSmall reports whether the site is so small that a run over a period can check all its series. It estimates the
 // samples of p at one per series every 15 seconds, and counts at most a day.
-func (w *Window) IsSmall(p compare.Period) bool {
+func (w *window) isSmall(p compare.Period) bool {
 	series := 0
 	for _, size := range w.sample.sizes {
 		series += size.series()
 	}
-	const interval = 15 * walkSecond
+	const interval = 15 * second
 	length := min(p.To-max(p.From, w.group.Oldest), 24*hour)
 	return int64(series)*length/interval <= int64(slicesForAll*w.size.weight)
 }
 
-// CheckOverview checks every `up` series of the window and the sample of the other series, and passes the results to
+// checkOverview checks every `up` series of the window and the sample of the other series, and passes the results to
 // use. A sampled series alone cannot always show whether samples are missing: they may come from a standby, or the
 // series may be filtered out. For a limited number of such instances (doubts), it compares all series instead.
-func (w *Window) CheckOverview(ctx context.Context, use UseResult) error {
+func (w *window) checkOverview(ctx context.Context, use useResult) error {
 	result, err := w.judge.Decide(ctx, w.overview, w.Site, w.result)
 	if err != nil {
 		return err
@@ -85,7 +85,7 @@ func doubtsOf(result compare.Result) map[string]bool {
 //
 // Suppose a filter used to drop mode="idle", and that series was chosen to represent its metric. It cannot show whether
 // mode="user" was lost.
-func (w *Window) instancesBehindFilter(result compare.Result) map[string]bool {
+func (w *window) instancesBehindFilter(result compare.Result) map[string]bool {
 	instances, room := map[string]bool{}, behindFilterMax
 	for _, f := range result.Findings {
 		isFiltered := f.Kind == compare.Absent || f.Kind == compare.LeftOut
@@ -120,7 +120,7 @@ func (s jobSize) series() int { return s.targets*(1+s.perTarget) + s.others }
 
 // chooseSample returns the sample for a window. It reuses the series of the previous window as long as they exist, so
 // that a stable site is searched only once.
-func (w *Window) chooseSample(ctx context.Context) ([]compare.Series, error) {
+func (w *window) chooseSample(ctx context.Context) ([]compare.Series, error) {
 	jobs, err := w.group.LabelValues(ctx, model.JobLabel, w.Period)
 	if err != nil {
 		return nil, err
@@ -151,7 +151,7 @@ type cover struct {
 // coverJob chooses series of a job on one server until each metric is covered at all times, or no series are left. It
 // reads the series already chosen, then one target, then all targets. The series go into c.chosen. On the way it
 // updates c.size, from which the job's total number of series is estimated.
-func (w *Window) coverJob(ctx context.Context, c *cover, server int) error {
+func (w *window) coverJob(ctx context.Context, c *cover, server int) error {
 	s, ofJob := w.group.Servers[server], fetch.OneOf(model.JobLabel, c.job)
 	metrics, err := s.LabelValues(ctx, model.MetricNameLabel, w.Period, ofJob)
 	if err != nil {
@@ -184,7 +184,7 @@ func (w *Window) coverJob(ctx context.Context, c *cover, server int) error {
 
 // steadiestTarget returns the instance of a job that a server has reached most often, and the number of
 // the job's targets.
-func (w *Window) steadiestTarget(server int, job string) (instance string, targets int) {
+func (w *window) steadiestTarget(server int, job string) (instance string, targets int) {
 	most := -1.0
 	for _, up := range w.Ups[server] {
 		if up.Job() != job {
@@ -245,7 +245,7 @@ func (c *cover) offer(series *compare.Series) {
 	if !slices.ContainsFunc(c.uncovered[metric], hasSample) {
 		return
 	}
-	c.uncovered[metric] = compare.Subtract(c.uncovered[metric], runsOf(series.Samples, series.Interval()+walkSecond))
+	c.uncovered[metric] = compare.Subtract(c.uncovered[metric], runsOf(series.Samples, series.Interval()+second))
 	if len(c.uncovered[metric]) == 0 {
 		delete(c.uncovered, metric)
 	}

@@ -67,7 +67,7 @@ func (s *slice) matchers() []*labels.Matcher {
 // compareSlice reads a slice with its margins from the servers and the storage, compares it, and has the judge decide
 // on its absences. It returns fetch.ErrTooMuch if the slice is too large. In either case, the weight that it has read
 // adjusts the size of the next slices.
-func (w *Window) compareSlice(ctx context.Context, s slice) (compare.Result, error) {
+func (w *window) compareSlice(ctx context.Context, s slice) (compare.Result, error) {
 	seen := w.withMargin(s.period, w.Site.Margin())
 	servers, weight, err := w.readSlice(ctx, s, seen)
 	if errors.Is(err, fetch.ErrTooMuch) {
@@ -91,7 +91,7 @@ func (w *Window) compareSlice(ctx context.Context, s slice) (compare.Result, err
 // readSlice reads the series of a slice from each server, and returns them with the weight of the largest server's
 // share. A series that matches several selectors is returned once. Unless the slice is unbounded, it returns
 // fetch.ErrTooMuch if a server has too much. It waits until fewer than Options.Reads reads are running.
-func (w *Window) readSlice(ctx context.Context, s slice, seen compare.Period) (servers [][]compare.Series, weight int, err error) {
+func (w *window) readSlice(ctx context.Context, s slice, seen compare.Period) (servers [][]compare.Series, weight int, err error) {
 	w.reading <- struct{}{}
 	defer func() { <-w.reading }()
 	selectors := s.selectors
@@ -122,12 +122,12 @@ func (w *Window) readSlice(ctx context.Context, s slice, seen compare.Period) (s
 	return servers, weight, nil
 }
 
-// UseResult takes the result of a slice.
-type UseResult func(context.Context, compare.Result) error
+// useResult takes the result of a slice.
+type useResult func(context.Context, compare.Result) error
 
 // compareWhole compares all of a slice, in as many parts as its size needs. It halves the instances of a slice that is
 // too large, and divides a single instance by series. use gets the result of each part.
-func (w *Window) compareWhole(ctx context.Context, s slice, use UseResult) error {
+func (w *window) compareWhole(ctx context.Context, s slice, use useResult) error {
 	result, err := w.compareSlice(ctx, s)
 	if err == nil {
 		return use(ctx, result)
@@ -147,17 +147,17 @@ func (w *Window) compareWhole(ctx context.Context, s slice, use UseResult) error
 	return nil
 }
 
-// Sweep says what to do with all slices of a window.
-type Sweep struct {
+// sweep says what to do with all slices of a window.
+type sweep struct {
 	Selectors [][]*labels.Matcher
-	Use       UseResult          // several calls may run at once
+	Use       useResult          // several calls may run at once
 	Progress  func(done float64) // of the window
 }
 
-// Sweep compares the series of all instances. It runs one more worker than there may be concurrent reads, so that the
+// sweep compares the series of all instances. It runs one more worker than there may be concurrent reads, so that the
 // servers are not idle while the storage is queried. Instances without `up` differ in size from targets, so they get
 // their own slices.
-func (w *Window) Sweep(ctx context.Context, s Sweep) error {
+func (w *window) sweep(ctx context.Context, s sweep) error {
 	others, ofTargets, err := w.instances(ctx)
 	if err != nil {
 		return err
@@ -196,14 +196,14 @@ func (w *Window) Sweep(ctx context.Context, s Sweep) error {
 // A single counter that would decrease rules out a standby's whole scrape. So if a standby's scrapes are needed, all
 // parts are compared once before any result is used. That first pass only collects the withheld scrapes, which then
 // apply to all parts.
-func (w *Window) compareLargeInstance(ctx context.Context, s slice, use UseResult) error {
+func (w *window) compareLargeInstance(ctx context.Context, s slice, use useResult) error {
 	parts, err := w.divide(ctx, s, model.MetricNameLabel)
 	if err != nil {
 		return err
 	}
 	s.isUnbounded = true
 	s.withheld = maps.Clone(w.result.Withheld)
-	passes := []UseResult{use}
+	passes := []useResult{use}
 	if doubtsOf(w.result)[s.instances[0]] {
 		passes = slices.Insert(passes, 0, func(_ context.Context, result compare.Result) error {
 			maps.Copy(s.withheld, result.Withheld)
@@ -222,7 +222,7 @@ func (w *Window) compareLargeInstance(ctx context.Context, s slice, use UseResul
 
 // divide splits s by the values of label into parts that each fit into a slice, and returns the matchers of each part.
 // A single value with too many series is split further by another label.
-func (w *Window) divide(ctx context.Context, s slice, label string) (parts [][]*labels.Matcher, err error) {
+func (w *window) divide(ctx context.Context, s slice, label string) (parts [][]*labels.Matcher, err error) {
 	counts, err := w.countSeries(ctx, s, label)
 	if err != nil {
 		return nil, err
@@ -267,7 +267,7 @@ func (w *Window) divide(ctx context.Context, s slice, label string) (parts [][]*
 
 // divideByAnyLabel splits s into parts by the label that has the most values, and returns the matchers of each part.
 // The series of a histogram stay together. It returns s as a single part, however large, if no label can divide it.
-func (w *Window) divideByAnyLabel(ctx context.Context, s slice) ([][]*labels.Matcher, error) {
+func (w *window) divideByAnyLabel(ctx context.Context, s slice) ([][]*labels.Matcher, error) {
 	const examplesMax = 2000
 	var examples []labels.Labels
 	err := w.listSlice(ctx, s, func(_ int, series *compare.Series) {
@@ -300,7 +300,7 @@ func (w *Window) divideByAnyLabel(ctx context.Context, s slice) ([][]*labels.Mat
 }
 
 // countSeries returns the number of series for each value of a label, on the server that has the most.
-func (w *Window) countSeries(ctx context.Context, s slice, label string) (map[string]int, error) {
+func (w *window) countSeries(ctx context.Context, s slice, label string) (map[string]int, error) {
 	most, own := map[string]int{}, map[string]int{}
 	counted := 0 // the server that own is of
 	err := w.listSlice(ctx, s, func(server int, series *compare.Series) {
@@ -317,7 +317,7 @@ func (w *Window) countSeries(ctx context.Context, s slice, label string) (map[st
 
 // listSlice visits the series of a slice without their samples. It waits until fewer than Options.Reads reads are
 // running.
-func (w *Window) listSlice(ctx context.Context, s slice, visit func(server int, series *compare.Series)) error {
+func (w *window) listSlice(ctx context.Context, s slice, visit func(server int, series *compare.Series)) error {
 	w.reading <- struct{}{}
 	defer func() { <-w.reading }()
 	return w.group.List(ctx, s.period, s.matchers(), visit)
@@ -325,8 +325,8 @@ func (w *Window) listSlice(ctx context.Context, s slice, visit func(server int, 
 
 // seriesPerSlice returns how many series of an instance fit into a slice. It estimates their samples from the
 // instance's scrape interval, and aims at twice the usual weight of a slice.
-func (w *Window) seriesPerSlice(s slice) int {
-	interval := int64(15 * walkSecond) // if it has no `up`
+func (w *window) seriesPerSlice(s slice) int {
+	interval := int64(15 * second) // if it has no `up`
 	for _, up := range slices.Concat(w.Ups...) {
 		if up.Instance() == s.instances[0] {
 			interval = min(interval, up.Interval())

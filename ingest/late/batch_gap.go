@@ -152,12 +152,12 @@ func giveUp(requests []*request, g *fsm.GapRecord) {
 // judgeGap passes the log's batches and the buffered requests around a gap to closer, including requests that an
 // earlier cycle has written. It returns the requests that may have samples of the gap.
 func (c *cycle) judgeGap(ctx context.Context, g *fsm.GapRecord, closer *Closer) ([]*request, error) {
-	wants := func(e *logscan.Entry) bool { return closer.WantsLogged(e.Counts) }
+	wants := func(e *logscan.Entry) bool { return closer.wantsLogged(e.Counts) }
 	if err := c.readLog(ctx, wants, closer.AddLogged); err != nil {
 		return nil, err
 	}
 	around := slices.DeleteFunc(slices.Clone(c.requests), func(q *request) bool {
-		return q.gaveUpFor == g.ID || !closer.WantsSurveyed(q.samples)
+		return q.gaveUpFor == g.ID || !closer.wantsSurveyed(q.samples)
 	})
 	if err := c.forEachBuffered(ctx, around, closer.Survey); err != nil {
 		return nil, err

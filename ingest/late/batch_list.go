@@ -108,8 +108,8 @@ func (s *server) list(item *standby.Item, body fill.Body, hasLate bool) {
 		q := &request{item: item, samples: fsm.Period{From: body.Counts.MinTime, To: min(body.Counts.MaxTime, body.Believed)}}
 		b := Body{Request: body.Request, Hashes: body.Hashes}
 		q.isSuspect = s.imports.Suspects(b, body.Believed)
-		q.hasTargets = q.isSuspect && b.HasSeriesOfTargets()
-		if s.imports.HasOldScrape(b) {
+		q.hasTargets = q.isSuspect && b.hasSeriesOfTargets()
+		if s.imports.hasOldScrape(b) {
 			s.oldScrapesAt = max(s.oldScrapesAt, item.Arrived)
 		}
 		s.requests = slices.Insert(s.requests, at, q)

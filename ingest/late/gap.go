@@ -59,10 +59,10 @@ func NewCloser(gap *fsm.GapRecord, budget Budget) *Closer {
 	}
 }
 
-// WantsLogged reports whether a batch with these counts must be passed to AddLogged. It must be called in log order.
+// wantsLogged reports whether a batch with these counts must be passed to AddLogged. It must be called in log order.
 // The batches within stepMax of either edge of the gap are needed, to find the nearest samples of every series. The
 // first batch that reaches the end of the gap sets c.resumed.
-func (c *Closer) WantsLogged(counts wire.Counts) bool {
+func (c *Closer) wantsLogged(counts wire.Counts) bool {
 	if counts.Samples() == 0 || counts.MaxTime < c.gap.From-stepMax {
 		return false
 	}
@@ -89,9 +89,9 @@ func (c *Closer) AddLogged(b Body) {
 	}
 }
 
-// WantsSurveyed reports whether a request whose samples span this period must be passed to Survey. Requests just
+// wantsSurveyed reports whether a request whose samples span this period must be passed to Survey. Requests just
 // outside the gap are needed too: they reveal resets, and whether both servers read the same counters.
-func (c *Closer) WantsSurveyed(samples fsm.Period) bool {
+func (c *Closer) wantsSurveyed(samples fsm.Period) bool {
 	around := 2 * c.gap.Interval
 	return samples.To >= c.gap.From-around && samples.From <= max(c.gap.Reach().To+c.gap.Interval, c.resumed+around)
 }

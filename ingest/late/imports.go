@@ -69,10 +69,10 @@ func (m *Imports) Suspects(b Body, believed int64) bool {
 	return true
 }
 
-// HasOldScrape reports whether a request has a sample of `up` that is far behind its source, or continues such a
+// hasOldScrape reports whether a request has a sample of `up` that is far behind its source, or continues such a
 // series. That shows that the source is sending a backlog of scrapes, so its other old requests are probably not
 // imports.
-func (m *Imports) HasOldScrape(b Body) bool {
+func (m *Imports) hasOldScrape(b Body) bool {
 	if b.Counts.MinTime >= m.newest-farBehind && m.importing == nil {
 		return false
 	}
@@ -85,9 +85,9 @@ func (m *Imports) HasOldScrape(b Body) bool {
 	return false
 }
 
-// HasSeriesOfTargets reports whether any series has a job and an instance. Such a series may have been scraped, so an
+// hasSeriesOfTargets reports whether any series has a job and an instance. Such a series may have been scraped, so an
 // old request with one may be a backlog and not an import.
-func (b Body) HasSeriesOfTargets() bool {
+func (b Body) hasSeriesOfTargets() bool {
 	var labels []wire.Label
 	for i := range b.Series {
 		labels = b.Labels(i, labels[:0])

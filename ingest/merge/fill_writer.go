@@ -8,10 +8,8 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/prompb"
 
@@ -23,55 +21,27 @@ import (
 	"github.com/highlander-io/highlander/internal/wire"
 )
 
-// fillDeps is what the Writers of all groups share.
-type fillDeps struct {
-	Log       *commit.Log
-	Standbys  *standby.Buffer
-	Options   func() *decode.Options
-	FillBytes func() int64       // the memory limit of the tables, which determines the size of the caches
-	Decodes   prometheus.Counter // whole requests that were decoded to take fills out of them
-
-	cacheBytes atomic.Int64
+// fillEpoch is the epoch of a group in which fills are written.
+type fillEpoch struct {
+	number  uint64
+	current string // the current source, with its path
 }
 
-// Epoch is the epoch of a group in which fills are written.
-type Epoch struct {
-	Number  uint64
-	Current string // the current source, with its path
-}
-
-// fillWriter writes the fills of one group. It is not safe for concurrent use.
+// fillWriter writes the fills that package fill has chosen for one group. The group's lock guards it.
 type fillWriter struct {
-	deps      *fillDeps
+	deps      *Deps
 	group     fsm.GroupID
 	cache     fillCache
 	budget    fillBudget
-	hasFilled bool
+	hasFilled bool // it has proposed a standby's sample
 }
 
-// newFillWriter returns the Writer of a group.
-func newFillWriter(d *fillDeps, group fsm.GroupID) *fillWriter {
-	return &fillWriter{deps: d, group: group, cache: fillCache{used: &d.cacheBytes}}
-}
-
-// HasFilled reports whether the Writer has ever proposed a standby's sample.
-func (w *fillWriter) HasFilled() bool { return w.hasFilled }
-
-// IsSuspended reports whether fills have taken so long that the caller should choose no further ones for now.
-func (w *fillWriter) IsSuspended() bool { return w.budget.isSuspended }
-
-// Advance must be called for each request of the current source. clock is that source's newest sample time.
-func (w *fillWriter) Advance(clock int64, now time.Time) { w.budget.advance(clock, now) }
-
-// Tidy must be called periodically. It frees the cached requests of which t holds no sample, and lets suspended fills
+// tidy must be called periodically. It frees the cached requests of which t holds no sample, and lets suspended fills
 // resume while the current source is silent.
-func (w *fillWriter) Tidy(t *fill.Table, now time.Time) {
+func (w *fillWriter) tidy(t *fill.Table, now time.Time) {
 	w.cache.keepOnlyHeld(t)
 	w.budget.creditIfIdle(now)
 }
-
-// ClearCache frees all cached requests.
-func (w *fillWriter) ClearCache() { w.cache.keepOnlyHeld(nil) }
 
 // If there is no memory to decode a buffered request, it is tried up to decodeAttempts times, decodePause apart.
 const (
@@ -79,11 +49,11 @@ const (
 	decodePause    = 10 * time.Millisecond
 )
 
-// Write commits fills one wave at a time. So each batch has one sample per series, and no later sample of a series
+// write commits fills one wave at a time. So each batch has one sample per series, and no later sample of a series
 // follows a failed proposal. limit bounds the time for the fills before a live request, and is 0 in the background.
 // With a limit, standbys' samples are skipped once it has passed or if they cannot be read, unless they replace a
 // sample of the current source. The time taken counts against the group's budget for fills.
-func (w *fillWriter) Write(ctx context.Context, in Epoch, list []fill.Fill, limit time.Duration) error {
+func (w *fillWriter) write(ctx context.Context, in fillEpoch, list []fill.Fill, limit time.Duration) error {
 	if len(list) == 0 {
 		return nil
 	}
@@ -107,8 +77,8 @@ func (w *fillWriter) Write(ctx context.Context, in Epoch, list []fill.Fill, limi
 // limit, the fills from a standby's request are optional: they are skipped if the limit has passed since began, or if
 // the request cannot be read. The current source's own samples, and fills that replace one of its samples, are never
 // optional, because skipping them would lose data.
-func (w *fillWriter) writeWave(ctx context.Context, in Epoch, list []fill.Fill, began time.Time, limit time.Duration) error {
-	batches := fillBatches{options: w.deps.Options()}
+func (w *fillWriter) writeWave(ctx context.Context, in fillEpoch, list []fill.Fill, began time.Time, limit time.Duration) error {
+	batches := fillBatches{options: w.deps.Options().Decode}
 	var buffered [][]fill.Fill // the proposed fills of standbys, by request
 	for _, ofRequest := range groupByRequest(list) {
 		isOptional := limit > 0 && ofRequest[0].Own == nil && !slices.ContainsFunc(ofRequest, isReplacement)
@@ -165,11 +135,11 @@ func groupByRequest(list []fill.Fill) (byRequest [][]fill.Fill) {
 // collect adds the fills of one request to the batches. It takes them from the cache of sliced requests if possible,
 // and otherwise decodes the whole request, waiting up to a second for memory. The current source's own samples are
 // written as ordinary batches, not as fills.
-func (w *fillWriter) collect(in Epoch, batches *fillBatches, list []fill.Fill) error {
+func (w *fillWriter) collect(in fillEpoch, batches *fillBatches, list []fill.Fill) error {
 	first := list[0]
-	origin := commit.Origin{Source: standby.Source{Group: w.group, Name: first.Source}, Epoch: in.Number, Flags: fsm.FlagFill}
+	origin := commit.Origin{Source: standby.Source{Group: w.group, Name: first.Source}, Epoch: in.number, Flags: fsm.FlagFill}
 	if first.Own != nil {
-		origin.Source.Name = in.Current // with its path
+		origin.Source.Name = in.current // with its path
 		origin.Flags = 0
 	}
 	add := func(scan *wire.Request, list []fill.Fill) error {
@@ -179,19 +149,19 @@ func (w *fillWriter) collect(in Epoch, batches *fillBatches, list []fill.Fill) e
 	if sliced := w.cache.find(first.Holder); sliced != nil {
 		return w.cache.forEachSlice(sliced, list, add)
 	}
-	rq, err := w.Decode(first.Holder, first.Source)
+	rq, err := w.decode(first.Holder, first.Source)
 	if err != nil {
 		return fmt.Errorf("read a buffered request for a fill: %w", err)
 	}
 	defer rq.Release()
-	w.deps.Decodes.Inc()
-	w.cache.add(first.Holder, &rq.Scan.Request, len(list), w.deps.FillBytes()/cacheShare)
+	w.deps.Metrics.FillDecodes.Inc()
+	w.cache.add(first.Holder, &rq.Scan.Request, len(list), w.deps.Options().FillBytes/cacheShare)
 	return add(&rq.Scan.Request, list)
 }
 
-// Decode decodes a source's request that has held samples, and waits up to a second for the memory to do so. The caller
+// decode decodes a source's request that has held samples, and waits up to a second for the memory to do so. The caller
 // releases the result.
-func (w *fillWriter) Decode(holder fill.Holder, source string) (*decode.Request, error) {
+func (w *fillWriter) decode(holder fill.Holder, source string) (*decode.Request, error) {
 	for attempt := 1; ; attempt++ {
 		rq, err := w.decodeOnce(holder, standby.Source{Group: w.group, Name: source})
 		if !errors.Is(err, decode.ErrOverloaded) || attempt == decodeAttempts {
@@ -203,9 +173,10 @@ func (w *fillWriter) Decode(holder fill.Holder, source string) (*decode.Request,
 
 func (w *fillWriter) decodeOnce(holder fill.Holder, source standby.Source) (*decode.Request, error) {
 	if holder.Own == nil {
-		return decode.Buffered(w.deps.Standbys, source, holder.Item, w.deps.Options())
+		return decode.Buffered(w.deps.Standbys, source, holder.Item, w.deps.Options().Decode)
 	}
-	rq := &decode.Request{Options: w.deps.Options(), Source: source, Protocol: holder.Own.Protocol, Body: holder.Own.Body}
+	own := holder.Own
+	rq := &decode.Request{Options: w.deps.Options().Decode, Source: source, Protocol: own.Protocol, Body: own.Body}
 	return rq, rq.Decode()
 }
 
@@ -255,7 +226,7 @@ type fillBudget struct {
 	debt        time.Duration
 	clock       int64 // the sample time up to which the share is credited
 	creditedAt  time.Time
-	isSuspended bool
+	isSuspended bool // fills have taken so long that no further ones are chosen for now
 }
 
 // spend records time that has gone into fills. If the debt exceeds fillDebtMax, fills are suspended, so that the

@@ -184,7 +184,7 @@ func (u *upkeep) releaseAllDue(ctx context.Context) {
 func (u *upkeep) releaseDue(ctx context.Context) (again bool) {
 	g := u.g
 	horizon, ok := u.horizon()
-	if !ok || !u.wasReady || g.fills.IsSuspended() || u.deps.Gate(g.id) != nil {
+	if !ok || !u.wasReady || g.fills.budget.isSuspended || u.deps.Gate(g.id) != nil {
 		return false
 	}
 	began := time.Now()
@@ -221,7 +221,7 @@ func (u *upkeep) expire() (again bool) {
 func (u *upkeep) tidy() {
 	g := u.g
 	u.configure(g.id, g.table)
-	g.fills.Tidy(g.table, u.deps.Now())
+	g.fills.tidy(g.table, u.deps.Now())
 	if u.deps.Tracker.Clock(g.id).Jumps != g.clockJumps {
 		g.isBroken.Store(true) // the table has judged sample times by another clock
 	}
@@ -243,7 +243,7 @@ func (u *upkeep) tidy() {
 	defer u.mu.Unlock()
 	g.oldestNeeded = min(oldestNeeded, oldestUnread)
 	u.recordUnread(oldestUnread)
-	if g.fills.IsSuspended() {
+	if g.fills.budget.isSuspended {
 		g.suspendedAt = u.deps.Now()
 	}
 }
@@ -254,7 +254,7 @@ func (u *upkeep) tidy() {
 func (u *upkeep) closeIfUnneeded() bool {
 	g := u.g
 	linger := u.deps.Options().Margin
-	if g.fills.HasFilled() || len(g.table.Postponed()) > 0 {
+	if g.fills.hasFilled || len(g.table.Postponed()) > 0 {
 		linger = filledLinger
 	}
 	u.mu.Lock()
@@ -303,7 +303,7 @@ func (f *tables) runTicks(ctx context.Context) {
 func (u *upkeep) idleTime() time.Duration {
 	g := u.g
 	isRecorded := !u.hasReplicas || u.deps.State.HasHadReplicas(g.id)
-	if !u.isHealthy || !isRecorded || !u.wasReady || u.hasUnread || g.fills.IsSuspended() {
+	if !u.isHealthy || !isRecorded || !u.wasReady || u.hasUnread || g.fills.budget.isSuspended {
 		return 0
 	}
 	now, patience := u.deps.Now(), u.patience(g.id) // read before the horizon, so that no move is missed in between

@@ -55,7 +55,7 @@ func (f *tables) propose(ctx context.Context, w *write) (*obstacle, error) {
 	case g.epoch != w.epoch:
 		return nil, commit.ErrCurrentChanged
 	}
-	if needsStandbys := g.table.Inspect(body); needsStandbys && f.isFilling(g.id) && !g.fills.IsSuspended() {
+	if needsStandbys := g.table.Inspect(body); needsStandbys && f.isFilling(g.id) && !g.fills.budget.isSuspended {
 		newest, _ := body.Reached()
 		f.readUpTo(g, newest)
 		if o, err := f.judgeWait(g, w, newest); o != nil || err != nil {
@@ -120,12 +120,12 @@ func (f *tables) isFilling(id fsm.GroupID) bool { return f.isEnabled(id) && !f.d
 // of the request (IsCut), whose batches are then built again: LeftOut counts the deduplicated and postponed ones, and
 // Moved counts those that were written together with the fills. The caller holds g.lock.
 func (f *tables) admit(ctx context.Context, g *groupTable, w *write, body fill.Body) error {
-	result, err := g.table.Admit(body, f.isFilling(g.id) && !g.fills.IsSuspended())
+	result, err := g.table.Admit(body, f.isFilling(g.id) && !g.fills.budget.isSuspended)
 	if err != nil {
 		return err
 	}
 	if clock, ok := g.table.Clock(); ok {
-		g.fills.Advance(clock, f.deps.Now())
+		g.fills.budget.advance(clock, f.deps.Now())
 	}
 	limit := liveFillTimeMax
 	if len(result.Fills) > 0 && f.deps.Tracker.MayGiveUp(g.id, g.current) {

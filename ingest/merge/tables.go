@@ -30,7 +30,7 @@ type tables struct {
 	memory    *fill.Memory
 	late      *late.Writer
 	scans     offeredScans
-	fillDeps  *fillDeps
+	cached    atomic.Int64 // bytes in the fill caches of all groups
 	cutOffs   cutOffs
 	changed   chan struct{} // signals that a table must be built
 	isFailing atomic.Bool   // the last attempt to build one has failed
@@ -48,7 +48,7 @@ type groupTable struct {
 	// unconfirmed counts the requests that have gone through the table, and whose outcome is not known yet.
 	unconfirmed    atomic.Int32
 	unknownOutcome atomic.Pointer[unknownOutcome] // the last such request that gave up before its outcome was known
-	dueAt          atomic.Int64                   // when the upkeep must run next; see table_ticks.go
+	dueAt          atomic.Int64                   // when the upkeep must run next; see runTicks
 	tick           chan struct{}
 
 	// lock guards the next fields. Batches of the group are proposed under it, so the log has the table's order.
@@ -99,11 +99,6 @@ func newTables(d *Deps) *tables {
 	f := &tables{
 		deps: d, memory: cmp.Or(d.Warm.Memory, new(fill.Memory)), changed: make(chan struct{}, 1),
 		groups: make(map[fsm.GroupID]*groupTable), bypassing: make(map[fsm.GroupID]int), began: time.Now(),
-	}
-	f.fillDeps = &fillDeps{
-		Log: d.Log, Standbys: d.Standbys, Decodes: d.Metrics.FillDecodes,
-		Options:   func() *decode.Options { return d.Options().Decode },
-		FillBytes: func() int64 { return d.Options().FillBytes },
 	}
 	f.late = f.newLateWriter()
 	for _, g := range d.State.Groups() {
@@ -191,7 +186,7 @@ func (f *tables) openGroup(id fsm.GroupID) *groupTable {
 	if g == nil {
 		g = &groupTable{id: id, lock: make(chan struct{}, 1), deadlines: make(map[fsm.RequestID]time.Time)}
 		g.tick = make(chan struct{}, 1)
-		g.fills = newFillWriter(f.fillDeps, id)
+		g.fills = &fillWriter{deps: f.deps, group: id, cache: fillCache{used: &f.cached}}
 		f.groups[id] = g
 		f.requestBuild(g)
 	}
@@ -252,9 +247,9 @@ func (g *groupTable) acquire(ctx context.Context) error {
 	}
 }
 
-// writeFills commits fills in the group's present epoch; see fillbatch.Writer.Write. The caller holds g.lock.
+// writeFills commits fills in the group's present epoch; see fillWriter.write. The caller holds g.lock.
 func (g *groupTable) writeFills(ctx context.Context, list []fill.Fill, limit time.Duration) error {
-	return g.fills.Write(ctx, Epoch{Number: g.epoch, Current: g.current}, list, limit)
+	return g.fills.write(ctx, fillEpoch{number: g.epoch, current: g.current}, list, limit)
 }
 
 // release unlocks the group, and has its upkeep look at what has changed.
@@ -359,7 +354,7 @@ func (f *tables) restorePostponed(g *groupTable) {
 		f.readUpTo(g, clock)
 	}
 	for _, own := range g.postponed {
-		if rq, err := g.fills.Decode(fill.Holder{Own: own}, g.current); err == nil {
+		if rq, err := g.fills.decode(fill.Holder{Own: own}, g.current); err == nil {
 			if g.table.Postpone(f.bodyOf(rq), own) != nil {
 				g.isBroken.Store(true)
 			}
@@ -374,7 +369,7 @@ func (f *tables) restorePostponed(g *groupTable) {
 func (g *groupTable) dropTable() {
 	g.table.Close()
 	g.table = nil
-	g.fills.ClearCache()
+	g.fills.cache.keepOnlyHeld(nil)
 	g.clocks = nil
 	g.read = nil
 }

@@ -98,7 +98,7 @@ var ofVerify = []mutation{
 	},
 	{
 		name:     "a refill takes no lease",
-		file:     tools + "refill/lease.go",
+		file:     tools + "refill/cluster.go",
 		old:      `api.LeaseTake, Run`,
 		new:      `api.LeaseRenew, Run`,
 		caughtBy: in(tools+"refill", "HistoriesOfListedGaps"),
