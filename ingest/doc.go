@@ -1,38 +1,41 @@
 // Package ingest handles write requests. It finds the source of each request. Requests of current sources go into the log, requests of
 // standbys into the standby buffer.
 //
-// This package has HTTP, forwarding and the wiring. On the leader, a request then goes one way through the packages below
-// internal. Each imports only later ones:
+// This package has HTTP, forwarding and the wiring. On the leader, data then passes the packages in this order:
 //
-//	ingest ─▶ route ─▶ merge ─▶ commit ─▶ the log
-//	            └▶ elect ┘
+//	route    whose series these are, whether the client may write them, and whether the source is current
+//	decode   decompresses and scans the body, within a budget of memory
+//	tracker  records what the leader has seen of each source
+//	elect    gives those facts to fsm.Decide, and proposes switchovers
+//	standby  buffers a standby's request, which goes no further until it is needed
+//	merge    makes one stream of a group's sources; it alone takes requests out of the standby buffer
+//	cutoff   after a switchover, drops what the old source has delivered
+//	fill     chooses the standby's samples for the current source's holes
+//	late     writes a standby's samples that are older than the log's, in the background
+//	commit   proposes batches and counters to the log
+//	gaps     watches what commit proposes, and lists the periods that a group lacks
 //
-//	route    whose series, permissions, current or standby; the answer
-//	elect    the first source, switchovers and clocks: the facts for fsm.Decide
-//	merge    cutoffs, the table of fills, backfills; it alone takes requests out of the standby buffer
-//	commit   batches, compression, counters
+// The other packages support these:
 //
-// They share decode (scanning, the memory budget), recent (passes over the last minutes of the log), unlogged (which buffered
-// samples the log lacks), standby (the buffer) and tracker (what the leader has seen of the sources). For merge, package rebuild
-// builds tables and latebatch writes late batches. The rules are in cutoff, fill and late, and holes has those that they share
-// with the commands. Package gaps watches what commit proposes, and lists the periods that a group lacks.
+//	logscan  reads the log again, for cutoffs, tables and late samples
+//	rebuild  builds fill's tables from the log, also on followers
+//	holes    the rules that fill and late share with package verify
+//	offheap  large lists outside the Go heap
+//	fixture  a leader and a log for tests
 //
 // # The way of a request
 //
 //	handler.go    serve, admitOrForward: all steps at a glance
-//	identify.go   reads client, tenant, group, source and format from URL and headers; also permissions.go, tenant.go, ignored.go
-//	sender.go     what is known about the retries of each sender
+//	identify.go   reads client, tenant, group, source and format from URL and headers; also permissions.go, tenant.go
 //	forward.go    on a follower: the leader handles the request and answers
-//	probe.go      test requests of another highlander end here; capabilities.go identifies this one in responses
-//	              and site_report.go keeps what a site reports about itself in such a request
-//	body.go       reads the body, within limits of time and memory
-//	compact.go    restores a body that another highlander has sent in the compact encoding
+//	probe.go      test requests and reports of another highlander end here
+//	body.go       reads the body within limits of time and memory, and restores it from the compact encoding
 //	route         Admit: a standby's request goes into the standby buffer, on two nodes ─▶ 202
 //	              that of the current source through merge.Write onto a majority of disks ─▶ 204, or 400 for bad series
 //	answer.go     sends the answer. Its table maps each outcome to a status
 //
 // lead.go connects the parts when a node is elected, and has the leader's ticks. operator.go serves an operator's commands,
-// and observations.go the status. On a follower, follow.go lets package warm prepare the tables of large pairs.
+// late.go the batches of a refill, and observations.go the status.
 // Package egress reads the batches from the log and sends them to the destinations.
 // server/adapters.go connects both packages with the log.
 //

@@ -33,7 +33,7 @@ type Switchover struct {
 	Path            *PathChange // nil unless both sources are paths of one server
 }
 
-// Builder builds the cutoffs of one switchover. Its methods Begin, Wants and Use are the callbacks of a recent.Job.
+// Builder builds the cutoffs of one switchover. Its methods Begin, Wants and Use are the callbacks of a logscan.Job.
 type Builder struct {
 	of      Switchover
 	cutoffs *Cutoffs

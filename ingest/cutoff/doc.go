@@ -1,15 +1,6 @@
 // Package cutoff finds the time of each series' newest sample in the log when its group switches over. The new source's
 // samples up to that time, plus the clock skew guard, are deduplicated.
 //
-//	build.go     Builder: takes the series from the group's table of fills, and any others from the log
-//	series.go    the hash table that holds the series
-//	cutoffs.go   Cutoffs, and the cutoff of one series
-//	request.go   the cutoffs for the series of one request
-//	unlogged.go  the cutoff of series that the log lacks
-//	renamed.go   series that the log has under other labels
-//	pushed.go    series that both sources receive, perhaps out of order
-//	gap.go       the largest gap between the two sources
-//
 // # Terms
 //
 // See GLOSSARY.md for the shared terms. In this package:

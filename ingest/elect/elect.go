@@ -1,12 +1,6 @@
 // Package elect chooses the current source of each group. It collects the facts from the tracker and the standby buffer,
 // asks the rules of package fsm, and proposes the switchover, which package merge then carries out.
 //
-//	switchovers.go   the first source, and switchovers that are due
-//	gap.go           switchovers at a gap; addresses.go finds out whether a standby has the current source's targets
-//	paths.go         a change of path, where the one in use ends or skips
-//	intervals.go     what a new leader learns about the sources from the log
-//	clocks.go        sets back the times that a wrong clock has left in the state
-//
 // # Terms
 //
 // See GLOSSARY.md for the shared terms. In this package:

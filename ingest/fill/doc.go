@@ -27,14 +27,14 @@
 //     the request waits briefly (await.go). The first sample that is admitted (current.go) causes the verdicts: b's
 //     scrape of 10:00:20 is taken as a fill (judge.go), because it fits into the hole, is whole (whole.go), and the
 //     counters agree with the clocks (values.go). The series applies that verdict to its held sample (apply.go), checks
-//     that no counter falls (falls.go), and adds the sample to the fills (outcome.go). The series of a's other shards
+//     that no counter falls, and adds the sample to the fills (outcome.go). The series of a's other shards
 //     do the same when their requests arrive. The caller writes the fills before each request.
 //
 // If a comes back without the pod, no sample reveals the hole. Once a's other targets have reached 10:00:45, the held
-// samples are due (due.go), and Release causes the verdict (release.go).
+// samples are due, and Release causes the verdict (release.go).
 //
 // If a's scrape of 10:00:15 fails instead, its `up` = 0 and its stale markers are postponed (own.go). b's good scrapes
-// of 10:00:05 and 10:00:20 contradict the failure (failures.go), so a's scrape is skipped (own_settle.go). Each
+// of 10:00:05 and 10:00:20 contradict the failure (judge.go), so a's scrape is skipped (own.go). Each
 // postponed sample is dropped in the step that writes b's sample of its series (exchange.go). Had b failed too, they
 // would have been written.
 //
@@ -70,33 +70,29 @@
 //
 // # Files
 //
-//	table.go     Table, and the rows of its series; index.go finds them
-//	sources.go   the list of sources; addresses.go finds one that has several addresses
+//	table.go     Table, and the rows of its series; index.go finds them, and memory.go limits and expires them
+//	sources.go   the list of sources, and one that has several addresses
 //	replicas.go  decides which sources are replicas; successor.go collects the evidence for a new current source
-//	unrelated.go a standby that is not a replica; backlog.go handles one whose samples are older than the table
+//	unrelated.go a standby that is not a replica, or whose samples are older than the table
 //	relation.go  whether a standby's target is shared, renamed or extra; metrics.go tracks the metric names
-//	targets.go   targets, and when each source has scraped them; step.go learns their intervals
-//	federation.go  federated targets, of which a healthy source leaves out scrapes
+//	targets.go   targets, their intervals, and when each source has scraped them
 //	endpoints.go targets whose `up` is shared by several endpoints
 //	place.go     to which target a series belongs; siblings.go searches the targets of one job and instance
 //	scrape.go    the scrapes of a target, and which series belong to them; whole.go checks that a scrape is whole
 //	values.go    checks the timestamps against the values of counters
-//	judge.go     the rules for scrapes; failures.go has the rules for failed scrapes
-//	apply.go     the rules for one held sample; falls.go covers counters, and ends.go stale markers
+//	judge.go     the rules for scrapes, good and failed
+//	apply.go     the rules for one held sample; ends.go covers stale markers
 //	outcome.go   what becomes of a held sample, and why; settle is the one place that acts on it
 //	count.go     the outcome under which each sample of a standby is counted
-//	hold.go      Hold: which samples of a standby are held; held.go has their lists
-//	rest.go      holds the rest of a former source's last scrapes
-//	admit.go     Inspect and Admit: samples on their way into the log; replay.go for those that are in it
+//	hold.go      Hold: which samples of a standby or a former source are held; held.go has their lists
+//	admit.go     Inspect and Admit: samples on their way into the log; Replay for those that are in it
 //	current.go   the rules for one sample of the current source; order.go keeps it behind the fills
-//	own.go       stale markers and `up` = 0 of the current source that wait for their evidence; own_settle.go decides
-//	             about them, and own_wait.go limits the wait
+//	own.go       stale markers and `up` = 0 of the current source that wait for their evidence
 //	own_times.go stale markers of series with their own times, and the samples around them
 //	exchange.go  a sample of the current source is left out only for another one of its series
 //	await.go     when a request waits for another source
-//	release.go   Release; due.go determines which targets it can skip
+//	release.go   Release, and which targets it can skip
 //	compare.go   Compare: how a standby differs from the current source, for switchovers and problems
-//	memory.go    the memory limit; expire.go forgets old series
 //
 // # Terms
 //

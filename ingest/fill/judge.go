@@ -282,7 +282,7 @@ func (t *Table) hasBetterFill(g *target, sc *scrape) bool {
 	return g.after(sc.time+1, isBetter) != nil
 }
 
-// This file has the rules for failed scrapes: was the target down, or could only one server not reach it?
+// The rules for failed scrapes ask: was the target down, or could only one server not reach it?
 
 // needsFailureOfStandby reports whether the log needs a standby's failed scrape, with its `up` = 0 and its stale
 // markers. If a target goes down while the current source restarts, only the standby can report that.

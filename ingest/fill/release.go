@@ -313,7 +313,7 @@ func (t *Table) continuesSeries(r *row, h *held) bool {
 }
 
 // A healthy standby scrapes some targets nearly half an interval before the current source. With two million series,
-// hundreds of thousands of its samples are held at any moment, and none becomes due. This file tells Release which
+// hundreds of thousands of its samples are held at any moment, and none becomes due. The code below tells Release which
 // targets it need not judge. It is only an optimization: judgeAtHorizon would make all their samples wait anyway.
 
 // heldOfTarget sums up the held samples of a target.

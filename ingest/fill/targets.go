@@ -18,7 +18,7 @@ type targets struct {
 	byInstance map[string][]uint32
 	byMoment   map[moment]scrapedAt
 	unused     []uint32 // positions in list that can be used again
-	federating []uint32 // see federation.go
+	federating []uint32 // see recordFederation
 }
 
 // target has the recent scrapes of one target by all sources. It is identified by the labels of its `up`. The series of
@@ -286,7 +286,7 @@ type step struct {
 	repeats  uint8 // how often other has occurred in a row
 	// isConfirmed means that the same distance has occurred twice in a row, so that usual is more than a guess.
 	isConfirmed bool
-	// isThinned means that a healthy source leaves out single scrapes; see federation.go.
+	// isThinned means that a healthy source leaves out single scrapes; see recordFederation.
 	isThinned bool
 	// seemsSlow means that the target has been known for over a minute before any source scraped it twice.
 	seemsSlow bool

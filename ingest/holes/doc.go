@@ -5,16 +5,7 @@
 // databases for `verify` and `refill`. test/situations has one table that all three must pass, with the reason for each
 // difference between them.
 //
-//	metric.go    classifies a series by its name: counter, bucket, rule, alert
-//	values.go    rules on values: a reset, a gauge, a plausible result of a rule
-//	distance.go  rules on times: a hole, the same round, room for a sample
-//	scrape.go    whether a scrape is complete, and whether two targets are the same
-//	closed.go    when a period is no longer missing
-//
 // Times and distances are milliseconds.
-//
-// This package is not part of highlander's API, and any release may change it. It is outside ingest only because
-// the commands import it.
 //
 // # Terms
 //

@@ -1,15 +1,10 @@
-// Package late decides which samples of a standby are stored although the log already has newer samples of their group.
-// It reads scanned bodies and returns decisions; package latebatch reads the standby buffer and the log for it. It has
-// no lock, no clock and no I/O.
+// Package late stores samples of a standby although the log already has newer samples of their group: a replica's
+// samples of a gap, old samples of series that the group does not have (imports), and whatever a sender without a
+// replica sends out of order. DECISIONS.md has the reasons.
 //
-//	gap.go      Closer: the passes over a standby's samples of a gap, a period without samples of the group
-//	series.go   what the log and the standby show of one series
-//	targets.go  to which target and scrape a sample belongs
-//	whole.go    whether all shards have sent their part of a scrape
-//	judge.go    the rules for one sample; counters.go has the rule for counters
-//	closed.go   which parts of the gap are no longer missing
-//	memory.go   the limit of memory
-//	imports.go  Imports: old samples of series that the group does not have
+// Closer and Imports have the rules. They read scanned bodies and return decisions, with no lock, clock or I/O. Writer,
+// in the files batch_*.go, works in the background on the leader. It reads the standby buffer and the log for the
+// rules, and writes each chosen sample once, in a late batch.
 //
 // # Terms
 //
@@ -24,6 +19,10 @@
 //   - step: the measured interval of one series.
 //   - target: the series that are scraped together, identified by their `up`. A report is a scrape_… series.
 //   - objection: a reason not to store a sample. The verdict on a scrape is its objection, or that it has none.
+//   - listed request: a buffered request of which the Writer keeps a summary. A table shows the Writer the requests
+//     that it has decoded. hasLate marks a request with samples that the table has left for late batches.
+//   - cycle: one pass of the Writer over the requests of one source.
+//   - search: one pass over the recent log, for a limited number of series or samples.
 //
 // # Invariants
 //

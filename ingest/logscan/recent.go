@@ -1,9 +1,12 @@
-// Package logscan reads the last minutes of the Raft log, from which a leader learns which samples of each series the
-// log has.
+// Package logscan answers questions that only the batches in the Raft log can answer:
 //
-// Many groups may need that at the same time, for example after an election. They share one pass over the log, whose
-// batches are decoded on all cores. A group that uses up its quota of bytes leaves the pass, and continues in a pass
-// with a larger quota. So a small group never waits for a large one to be decoded.
+//   - Reader: which samples of a group does the log have from the last minutes?
+//   - Unlogged: which samples of buffered requests are missing from the log?
+//   - Undelivered: from which periods may this cluster still deliver samples?
+//
+// Many groups may need a Reader at the same time, for example after an election. They share one pass over the log,
+// whose batches are decoded on all cores. A group that uses up its quota of bytes leaves the pass, and continues in a
+// pass with a larger quota. So a small group never waits for a large one to be decoded.
 //
 // # Terms
 //
@@ -13,6 +16,8 @@
 //   - pass: one read through the log, which serves several jobs.
 //   - cut: a job has used up its quota, and has left its pass.
 //   - cursor: the position of a pass in the log.
+//   - item: one request in the standby buffer.
+//   - search: one comparison of some buffered requests with the recent log. Its result is Samples.
 package logscan
 
 import (

@@ -12,7 +12,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/holes"
 )
 
-// UndeliveredState is the part of the replicated state that a Finder reads. *fsm.FSM implements it.
+// UndeliveredState is the part of the replicated state that Undelivered reads. *fsm.FSM implements it.
 type UndeliveredState interface {
 	Applied() uint64
 	NotAccepted(index uint64) bool
@@ -31,7 +31,9 @@ const (
 // anyTime is the result if the timestamps are not known.
 var anyTime = fsm.Period{To: timeMax}
 
-// Undelivered searches the log. It is safe for concurrent use.
+// Undelivered finds the timestamps of the samples that this cluster has accepted, and may still deliver. A remote site
+// asks for them before it concludes that samples are missing from the storage. The result may cover too much, but never
+// too little: a site that refills a waiting period stores it twice. Undelivered is safe for concurrent use.
 type Undelivered struct {
 	state UndeliveredState
 	log   fsm.Log
@@ -40,7 +42,7 @@ type Undelivered struct {
 	chunks map[uint64]chunk
 }
 
-// NewUndelivered returns a Finder. It reads nothing until the first call of Find.
+// NewUndelivered reads nothing until the first call of Find.
 func NewUndelivered(state UndeliveredState, log fsm.Log) *Undelivered {
 	return &Undelivered{state: state, log: log, turn: make(chan struct{}, 1), chunks: map[uint64]chunk{}}
 }
@@ -167,7 +169,7 @@ func (s summary) addEntry(entry []byte) error {
 	return err
 }
 
-// chunk is the summary of the entries after its key in Finder.chunks, up to last.
+// chunk is the summary of the entries after its key in Undelivered.chunks, up to last.
 type chunk struct {
 	summary
 	last uint64

@@ -15,12 +15,17 @@ import (
 // samplesMax bounds one search, to about 32 MB.
 const samplesMax = 1 << 20
 
-// UnloggedState is the part of the replicated state that a Finder reads.
+// UnloggedState is the part of the replicated state that Unlogged reads.
 type UnloggedState interface {
 	RecentStart(span time.Duration) uint64
 }
 
-// Unlogged compares the standby buffer with the log.
+// Unlogged compares the standby buffer with the log, by series and exact timestamp.
+//
+// A table or a cutoff knows only the newest sample of a series, which is not enough for a sender that sends out of
+// order. Request ids do not help either: a second path, and some retries, split the same samples into different
+// requests. Only the log shows which samples were taken from a server, and a new leader can read it too. Samples that
+// the log no longer has are stored again.
 type Unlogged struct {
 	State    UnloggedState
 	Standbys *standby.Buffer

@@ -1,29 +1,13 @@
-// Package merge merges the sources of a group into one stream. It passes the current source's requests through the
-// cutoffs of a switchover and through the table of fills, and backfills a new source. It is the only package that
-// removes requests from the standby buffer. Packages cutoff and fill have the rules, and package commit writes the log.
+// Package merge turns the sources of a group into one stream. Packages cutoff and fill have the rules; merge feeds
+// them, keeps the group's batches in order, and hands the result to package commit. No other package removes requests
+// from the standby buffer. DECISIONS.md has the reasons.
 //
-//	merge.go          Merger, and what it needs
-//	write.go          Write: a request through the cutoffs and the table into the log
-//	buffer.go         Buffer: a request into the standby buffer
-//	release.go        when a buffered request may be dropped
-//	switchovers.go    the open switchovers, and AwaitTurn
-//	switchover_run.go the steps of a switchover: cutoffs, backfill, live requests, the end of the cutoffs
-//	successor.go      whether the new source is a replica, and its backfill if not
-//	spare_paths.go    completes a dead server's last scrapes from its spare paths
-//	cut_off.go        reports samples that were dropped although their source is not known to be a replica
-//	backfill.go       buffered requests of a new source into the log
-//	tables.go         which groups have a table
-//	table_build.go    lets package rebuild build tables from the log
-//	table_read.go     passes the standbys' requests to a table
-//	table_scans.go    passes it the requests that are already decoded
-//	table_write.go    takes a request through a table; package fillbatch writes its fills
-//	waiting.go        reports suspended fills, and samples that wait
-//	table_wait.go     for how long a request may wait for another source
-//	table_upkeep.go   the background work, which writes the fills for which the current source is overdue
-//	table_ticks.go    when that work runs
-//	table_status.go   what the operator and the switchover rule learn from a table
-//	table_late.go     connects the tables with package latebatch
-//	count.go          counts the samples of requests that leave the standby buffer
+//	write.go            a request of the current source: through the cutoffs and the table into the log
+//	buffer.go           a request of a standby: into the standby buffer, and out when it is no longer needed
+//	switchover*.go      the steps of a switchover: cutoffs, backfill, live requests, the end of the cutoffs
+//	successor.go        whether the new source is a replica; backfill.go writes its buffered requests
+//	table*.go           which groups have a table of series, and how it is built, fed and kept up to date
+//	fill_*.go           writes the fills that a table has chosen
 //
 // # Terms
 //

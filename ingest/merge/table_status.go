@@ -319,9 +319,7 @@ func (f *tables) overloads() map[fsm.GroupID]Overload {
 	return byGroup
 }
 
-// This file connects the tables with package latebatch, which writes the samples that the tables cannot write in order.
-
-// newLateWriter returns the writer of late batches, which shares the tables' memory limit.
+// newLateWriter returns the writer of the samples that the tables cannot write in order. It shares their memory limit.
 func (f *tables) newLateWriter() *late.Writer {
 	d := f.deps
 	return late.NewWriter(late.Deps{
@@ -331,7 +329,7 @@ func (f *tables) newLateWriter() *late.Writer {
 	})
 }
 
-// lateView implements latebatch.Tables.
+// lateView implements late.Tables.
 type lateView struct{ f *tables }
 
 // IsFilling reports whether a group gets fills now: they are enabled, and the group is not pinned.

@@ -151,7 +151,7 @@ func (f *tables) admit(ctx context.Context, g *groupTable, w *write, body fill.B
 }
 
 // Another source's scrape cannot be filled once the current source's next scrape is in the log. The table decides
-// whether a request should wait for such a scrape, and why. This file decides how it waits, and for how long.
+// whether a request should wait for such a scrape, and why. The code below decides how, and for how long.
 
 const (
 	// formerWaitMax is how long a switchover waits for the rest of the last scrapes of a source that still sends.

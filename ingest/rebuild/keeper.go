@@ -50,7 +50,9 @@ type Deps struct {
 	Now     func() time.Time
 }
 
-// Keeper has the warm tables of one node.
+// Keeper has the warm tables of one node. A warm table is a cache: it is built with the leader's code, and discarded if
+// in doubt. The work is separate from applying entries, so on a follower that is short of CPU only the tables fall
+// behind.
 type Keeper struct {
 	deps   Deps
 	memory atomic.Pointer[fill.Memory]

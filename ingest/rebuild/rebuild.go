@@ -1,12 +1,18 @@
-// Package rebuild builds a group's table of series from the log, in one pass or in steps. It also works on followers.
+// Package rebuild builds a group's table of series (package fill) from the log, in one pass or in steps.
+//
+// A new leader needs a pair's table before it accepts that pair's writes. So on a follower, a Keeper keeps the tables
+// of large pairs up to date. Once elected, the node reads only the last seconds of the log instead of the whole margin.
 //
 // # Terms
 //
 // See GLOSSARY.md for the shared terms. In this package:
 //
-//   - job: a request to package recent for the batches of one group, which it passes to the job's callbacks.
+//   - job: a request to package logscan for the batches of one group, which it passes to the job's callbacks.
 //   - Facts: the inputs for a table other than the log, such as the current source and the group's present time.
 //   - set back: the sample times in the state were lowered, because a clock that was ahead had produced them.
+//   - pair: a group that has a standby and has fills enabled.
+//   - step: one read of up to stepEntries log entries. A table's Next is the index at which it continues.
+//   - to age a table: to make it forget the series that no source has sent for a while.
 package rebuild
 
 import (

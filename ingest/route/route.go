@@ -1,14 +1,6 @@
 // Package route determines the source of a request's series, whether the client may write them, and whether the source
 // is current. It passes the request to package merge, reports its observations to the tracker, and builds the answer.
 //
-//	request.go       Request, and the Answer to it
-//	admit.go         Admit: into the standby buffer, or into the log
-//	divide.go        sources that only labels name; a body with several sources becomes several requests
-//	permissions.go   who may write to which group; names.go says what a name may be
-//	tenant.go        commits the headers in which a tenant is named
-//	ignored.go       remembers the headers and URL parameters that were ignored
-//	observe.go       reads what the tracker wants to know from a decoded body
-//
 // # Terms
 //
 // See GLOSSARY.md for the shared terms. In this package:

@@ -2,7 +2,7 @@
 // the current source has delivered the same samples, until a switchover needs the request, or until its source is forgotten.
 //
 //	leader                                             every other voter
-//	Add ─▶ bodies.go ────────▶ index.go ─▶ session.go ─▶ voter.go ─▶ its own bodies and index
+//	Add ─▶ disk.go ──────────▶ index.go ─▶ session.go ─▶ voter.go ─▶ its own bodies and index
 //	List, Read, Remove, CallIfEmpty ◀─ backfill       │ lead.go runs one session for each voter. First both nodes exchange the
 //	TakeBefore ◀─ what the current source delivered   │ requests that one of them lacks. Then the leader sends new requests,
 //	TakeCounts (counts.go) ─▶ replicated counters     │ and commands to drop requests.

@@ -4,18 +4,14 @@
 //	request ─▶ NoteArrival (tracker.go) ─▶ NoteCounts (source.go), NoteDelivered (decide.go) ─▶ DecideSwitchover (decide.go) ─▶ fsm.Decide
 //
 //	measures.go   estimates intervals and rates, and finds recent minima
-//	repeats.go    keeps repeated requests out of the rates
-//	calm.go       says for which groups the switchover rule need not be asked
 //	clock.go      finds each group's present time from several clocks, and with it the sample times that are believed
-//	gap.go        finds a silence of the current source in its sample times
+//	round.go      how long a source takes to scrape all its targets
 //	targets.go    keeps the comparison of the sources' targets, which the table for fills has made
 //	overlap.go    finds a standby that is no replica, in a group without a table
-//	crowd.go      lets senders without names pass that find their group full
 //	forget.go     forgets silent sources, to make room for new ones
-//	paths.go      chooses the one path that stands for a server
-//	path_audit.go checks now and then that they bring the same samples; path_difference.go says which one does not
+//	paths.go      chooses the one path that stands for a server; path_audit.go checks that all bring the same samples
 //	servers.go    finds several servers that use one name
-//	replica_values.go finds series that differ only in the replica label
+//	labels.go     finds labels that differ between sources, and series that differ only in the replica label
 //	status.go     returns the figures for the status page
 //
 // # Invariants

@@ -9,19 +9,15 @@
 //
 // The files, in processing order:
 //
-//	site.go     the targets and their scrapes, from `up`
-//	current.go  which server was current, and when
-//	view.go     one comparison, of some series over one period
-//	holes.go    what a hole is
-//	scrapes.go  which scrapes of a target the storage should have
-//	missing.go  which samples of a series it should have
-//	counters.go counter decreases that a refill would cause, or that are already stored
-//	fills.go    what becomes of those samples: findings, fills and absences
-//	delay.go    series whose timestamps are older than their scrapes
-//	pushed.go   samples that applications push to the servers
+//	site.go        the targets and their scrapes, from `up`
+//	current.go     which server was current, and when
+//	view.go        one comparison, of some series over one period
+//	scrapes.go     which scrapes of a target the storage should have
+//	missing.go     which samples of a series it should have
+//	counters.go    counter decreases that a refill would cause, or that are already stored
+//	fills.go       what becomes of those samples: findings, fills, stale markers and absences
 //	histograms.go  the last check: classic histograms and summaries stay whole
-//	markers.go  the stale markers that go with them
-//	twice.go    intervals that are stored twice
+//	twice.go       intervals that are stored twice
 //
 // One view cannot show whether an absent series had other labels, or was filtered. The caller finds that out, with the
 // rules in substitute.go, and compares again with its substitutes and verdicts. Package holes defines what counts as a
