@@ -11,8 +11,8 @@ import (
 	"github.com/klauspost/compress/snappy"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
-	"github.com/highlander-io/highlander/internal/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -31,7 +31,7 @@ func TestEmptyProbeOfAStorageThatAcceptsOnlyVersion2(t *testing.T) {
 		w.WriteHeader(http.StatusNoContent)
 	}))
 	defer server.Close()
-	d := egress.Destination{Name: "lts", URL: server.URL, Protocol: wire.V2, RemoteTimeout: time.Minute}
+	d := &config.RemoteWrite{Name: "lts", URL: server.URL, ProtobufMessage: config.MessageV2}
 	_, err := egress.Probe(t.Context(), d, "", time.Time{})
 	expect.NoError(t, err)
 }

@@ -51,7 +51,7 @@ func BenchmarkDrain(b *testing.B) {
 			c.operate(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts", URL: sink.URL, Time: 1})
 			stored := backlog(b, c, b.N)
 			d := to("lts")
-			d.URL, d.Queue.MaxShards = sink.URL, shards
+			d.URL, d.QueueConfig.MaxShards = sink.URL, shards
 			e := c.egress(d)
 			b.SetBytes(int64(stored))
 			b.ReportAllocs()

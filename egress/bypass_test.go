@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -68,7 +69,8 @@ func TestPeriodThatIsSentTwiceIsNoGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newGapRig(t, nil)
 		d := to("lts")
-		d.Queue.MinBackoff, d.Queue.MaxBackoff = time.Second, time.Second
+		d.QueueConfig.MinBackoff = config.Duration(time.Second)
+		d.QueueConfig.MaxBackoff = config.Duration(time.Second)
 		r.lead(r.egress(d))
 		r.scrape(20, names("s", 20)...)
 		r.scrape(1, "small")

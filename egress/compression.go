@@ -2,7 +2,7 @@ package egress
 
 import "github.com/highlander-io/highlander/internal/wire"
 
-// Compression describes the requests to a destination with Destination.Compact. It is zero for other destinations, and
+// Compression describes the requests to a destination with `compression: compact`. It is zero for other destinations, and
 // until the destination has responded.
 type Compression struct {
 	IsCompact      bool
@@ -11,11 +11,11 @@ type Compression struct {
 }
 
 func (d *delivery) describeCompression() (c Compression) {
-	if !d.target.Compact {
+	if !d.target.isCompact() {
 		return c
 	}
 	c.IsCompact, c.Note = d.target.client.CompactState()
-	if !c.IsCompact && c.Note == "" && d.target.Protocol == wire.V2 {
+	if !c.IsCompact && c.Note == "" && d.target.protocol() == wire.V2 {
 		c.Note = "remote write 2.0 requests always use Snappy; remove protobuf_message"
 	}
 	c.BytesPerSample = d.memory.pace.BytesPerSample()

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/highlander-io/highlander/egress"
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -37,8 +37,8 @@ func TestConnectionsAreRenewedOnlyWhereThatIsCheap(t *testing.T) {
 				return dial(ctx, network, address)
 			}
 			d := withDefaults()
-			d.Queue.MaxBytesPerSecond = tt.bandwidth
-			d.Repeats = egress.RepeatsRefused
+			d.QueueConfig.MaxBytesPerSecond = config.Bytes(tt.bandwidth)
+			d.AcceptsRepeats = config.RepeatsRefused
 			c.lead(c.egress(d))
 			for range 90 {
 				c.batch("", time.Now().UnixMilli(), "a")

@@ -35,7 +35,7 @@ func TestFewCursorsWhileLogHasLittleRoom(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c, s := newRig(t, nil)
 			d := to("lts")
-			d.Queue.MaxSamplesPerSend, d.Queue.MaxShards = 1, 1 // one batch, one request
+			d.QueueConfig.MaxSamplesPerSend, d.QueueConfig.MaxShards = 1, 1 // one batch, one request
 			stop := c.lead(c.egressWith(egress.Options{Node: slowNode{c}, HasLittleRoom: func() bool { return tt.sparing }}, d))
 			for range tt.batches {
 				time.Sleep(time.Second / 2)

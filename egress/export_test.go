@@ -13,3 +13,6 @@ const (
 	StuckAfter  = stuckAfter
 	Linger      = plan.Linger
 )
+
+// WindowOf returns the out-of-order window of a destination, as delivery reads it.
+var WindowOf = (*Destination).window

@@ -53,7 +53,7 @@ func TestJumpWhileAnotherSiteKeepsTheClockAtThePresent(t *testing.T) {
 	const window = 30 * time.Minute
 	shared := func(t *testing.T, configured time.Duration) *remote {
 		r := newRemote(t, window, func(r *remote) {
-			r.to.OutOfOrderWindow = configured
+			r.to.OutOfOrderTimeWindow = configuredWindow(configured)
 			r.refuse = func(*write) *answer {
 				r.newest.Store(time.Now().UnixMilli())
 				return nil
@@ -99,7 +99,7 @@ func TestReasonsAgainstAJump(t *testing.T) {
 	})
 	run(t, "the link is slower than the site", func(t *testing.T) {
 		r := newRemote(t, week, func(r *remote) {
-			r.to.Queue.MaxSamplesPerSend, r.to.Queue.MaxShards = 40, 2
+			r.to.QueueConfig.MaxSamplesPerSend, r.to.QueueConfig.MaxShards = 40, 2
 			r.cost = func(w *write) time.Duration { return time.Duration(len(w.samples)) * time.Second / 8 }
 		})
 		r.outage(5 * time.Minute)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/prometheus/prompb"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
@@ -54,7 +55,7 @@ func TestDestinationThatConfirmsEverySample(t *testing.T) {
 	} {
 		run(t, name, func(t *testing.T) {
 			r := newRemote(t, tt.behind, func(r *remote) {
-				r.to.OutOfOrderWindow = tt.configured
+				r.to.OutOfOrderTimeWindow = configuredWindow(tt.configured)
 				r.likeVictoriaMetrics(tt.page)
 			})
 			r.outage(10 * time.Minute)
@@ -78,7 +79,7 @@ func TestNoJumpNeedsMoreThanWasConfirmed(t *testing.T) {
 	for _, isCut := range []bool{false, true} {
 		run(t, fmt.Sprint("the node restarts during the outage; its log is cut: ", isCut), func(t *testing.T) {
 			r := newRemote(t, 30*time.Minute, func(r *remote) {
-				r.to.OutOfOrderWindow = 12 * time.Hour
+				r.to.OutOfOrderTimeWindow = configuredWindow(12 * time.Hour)
 				r.perSecond = 4
 			})
 			r.runFor(40 * time.Minute)
@@ -219,7 +220,7 @@ func TestStalledRequestIsPassedOnlyWithNewestFirstAtVictoriaMetrics(t *testing.T
 			c, s := newRig(t, func(*write) answer { return accepted })
 			s.startPage, s.readsZstd = tt.startPage, true
 			d := to("lts")
-			d.NewestFirst, d.RemoteTimeout = tt.isNewestFirst, time.Minute
+			d.NewestFirst, d.RemoteTimeout = tt.isNewestFirst, config.Duration(time.Minute)
 			c.lead(c.egress(d))
 			c.scrapeFor(15*time.Second, []string{"a"})
 			stalls := 1
@@ -249,7 +250,7 @@ func TestBacklogOfAnAbsentVictoriaMetricsKeepsItsOrder(t *testing.T) {
 			})
 			s.startPage, s.readsZstd = "Single-node VictoriaMetrics", true
 			d := to("lts")
-			d.NewestFirst, d.RemoteTimeout, d.Queue.MaxSamplesPerSend = true, time.Minute, 1
+			d.NewestFirst, d.RemoteTimeout, d.QueueConfig.MaxSamplesPerSend = true, config.Duration(time.Minute), 1
 			e := c.egress(d)
 			c.lead(e)
 			c.scrapeFor(15*time.Second, []string{"a"})

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/internal/wire"
 	"github.com/highlander-io/highlander/test/expect"
@@ -57,7 +58,7 @@ func TestLateScrapeIsNotOvertakenByTheNextOne(t *testing.T) {
 		}
 		c, s := newRig(t, delayOnTheWay(t, everShorter, likePrometheus))
 		d := withDefaults()
-		d.Queue.MaxSamplesPerSend = 500
+		d.QueueConfig.MaxSamplesPerSend = 500
 		c.lead(c.egress(d))
 		written := c.scrapeLateAndOnTime()
 		expect.Equal(t, "delivered", c.drained(t, "lts").Delivered, uint64(written))
@@ -127,11 +128,11 @@ func TestRequestsInFlightShareNoSeries(t *testing.T) {
 			}
 			c, s := newRig(t, delayOnTheWay(t, delay, judge))
 			d := withDefaults()
-			d.Protocol = wire.V2
-			d.Queue.MaxSamplesPerSend = 10 << random.IntN(6)
-			d.Queue.MaxShards = 2 + random.IntN(15)
+			d.ProtobufMessage = config.MessageV2
+			d.QueueConfig.MaxSamplesPerSend = 10 << random.IntN(6)
+			d.QueueConfig.MaxShards = 2 + random.IntN(15)
 			if seed%6 == 0 {
-				d.Queue.BatchSendDeadline = 10 * time.Second
+				d.QueueConfig.BatchSendDeadline = config.Duration(10 * time.Second)
 			}
 			c.lead(c.egressWith(egress.Options{Random: rand.NewPCG(seed, 3)}, d))
 			written := c.writeAnyBatches(random)

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/internal/sitelink"
 	"github.com/highlander-io/highlander/internal/wire"
@@ -21,14 +22,14 @@ var ErrUnsupportedProtocol = errors.New("it does not accept the protocol")
 // Probe sends one sample to a destination at once, not through the log. If the destination refuses it, the error has the answer. tooOld
 // says whether the sample was refused only for its time. With the zero time, the request has no series.
 // A destination that is set to remote write 2.0 also gets the 1.0 batches of sources and refills, so Probe tests both.
-func Probe(ctx context.Context, d Destination, tenant string, at time.Time) (tooOld bool, err error) {
-	c, err := d.newClient("highlander-doctor", nil, nil, nil)
+func Probe(ctx context.Context, r *config.RemoteWrite, tenant string, at time.Time) (tooOld bool, err error) {
+	c, protocol, err := newDoctorClient(r)
 	if err != nil {
 		return false, err
 	}
 	defer c.Close()
-	answer, err := sendProbe(ctx, c, d.Protocol, tenant, at)
-	if err == nil && answer.Outcome == client.Delivered && d.Protocol == wire.V2 && !c.RefusesV2() && !at.IsZero() {
+	answer, err := sendProbe(ctx, c, protocol, tenant, at)
+	if err == nil && answer.Outcome == client.Delivered && protocol == wire.V2 && !c.RefusesV2() && !at.IsZero() {
 		answer, err = sendProbe(ctx, c, wire.V1, tenant, at.Add(time.Millisecond))
 		answer.Text += " (for a sample that came by remote write 1.0)"
 	}
@@ -73,8 +74,8 @@ func probeBody(protocol wire.Protocol, ms int64) ([]byte, error) {
 
 // AskStreamDedup returns the flag with which a VictoriaMetrics or vmagent deduplicates by time of arrival, or "" if
 // none is known. It sends no sample, and requests no page from other storages.
-func AskStreamDedup(ctx context.Context, d Destination, tenant string) string {
-	c, err := d.newClient("highlander-doctor", nil, nil, nil)
+func AskStreamDedup(ctx context.Context, r *config.RemoteWrite, tenant string) string {
+	c, _, err := newDoctorClient(r)
 	if err != nil {
 		return ""
 	}

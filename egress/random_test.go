@@ -78,7 +78,7 @@ func runWithFaults(t *testing.T, seed uint64, shards int, hides bool) {
 		return verdict(w)
 	})
 	d := to("lts")
-	d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = shards, 50+own.IntN(500)
+	d.QueueConfig.MaxShards, d.QueueConfig.MaxSamplesPerSend = shards, 50+own.IntN(500)
 	list := append(names("m", 15), names("bad", 2)...)
 	var at int64
 	var accepted []point

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -13,7 +14,7 @@ func TestRefillDoesNotWaitForTheDeadline(t *testing.T) {
 		s := newLateSite(t, func(*write) answer { return ok })
 		s.depose(s.stop)
 		d := to("lts")
-		d.Queue.BatchSendDeadline = 2 * time.Minute
+		d.QueueConfig.BatchSendDeadline = config.Duration(2 * time.Minute)
 		s.lead(s.egress(d))
 		s.live()
 		time.Sleep(10 * time.Second)

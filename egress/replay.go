@@ -98,7 +98,7 @@ func (e *Egress) ageLimit(name string) time.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if t := e.targets[name]; t != nil {
-		return t.Queue.SampleAgeLimit
+		return time.Duration(t.QueueConfig.SampleAgeLimit)
 	}
 	return 0
 }

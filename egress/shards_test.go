@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/internal/wire"
 	"github.com/highlander-io/highlander/test/expect"
@@ -49,7 +50,7 @@ func TestSeveralRequestsKeepOrderOfSeries(t *testing.T) {
 		}))
 		c.scrapesInParts(25, 4, names("m", 200))
 		d := to("lts")
-		d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 50
+		d.QueueConfig.MaxShards, d.QueueConfig.MaxSamplesPerSend = 4, 50
 		got := c.deliver(t, d)
 		if got.Delivered != 5000 {
 			t.Errorf("delivered %d", got.Delivered)
@@ -79,8 +80,8 @@ func TestShardsFallBackToOnePointZero(t *testing.T) {
 			c.batchV2(i+1, names("m", 250)...)
 		}
 		d := to("lts")
-		d.Protocol = wire.V2
-		d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 200
+		d.ProtobufMessage = config.MessageV2
+		d.QueueConfig.MaxShards, d.QueueConfig.MaxSamplesPerSend = 4, 200
 		c.lead(c.egress(d))
 		expect.EventuallyTrue(t, "the stretch behind the first is read", func() bool { return c.lastRead() >= 4 })
 		time.Sleep(time.Second)
@@ -99,7 +100,7 @@ func TestFinishedRequestsAreNotSentAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := newRig(t, nil)
 		d := to("lts")
-		d.Queue.MaxSamplesPerSend = 5000
+		d.QueueConfig.MaxSamplesPerSend = 5000
 		e, failed := c.egress(d), false
 		s.program(func(w *write) answer {
 			if w.series["m_00000"] && !failed {
@@ -131,7 +132,7 @@ func TestShardsHonourRetryAfter(t *testing.T) {
 		}))
 		c.scrapesInParts(25, 4, names("m", 200))
 		d := to("lts")
-		d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 50
+		d.QueueConfig.MaxShards, d.QueueConfig.MaxSamplesPerSend = 4, 50
 		e := c.egress(d)
 		c.lead(e)
 		awaitState(t, e, egress.Retrying)
@@ -158,8 +159,8 @@ func TestShardsBelieveWrittenCounts(t *testing.T) {
 		})
 		c.batchV2(1, names("m", 200)...)
 		d := to("lts")
-		d.Protocol = wire.V2
-		d.Queue.MaxShards, d.Queue.MaxSamplesPerSend = 4, 50
+		d.ProtobufMessage = config.MessageV2
+		d.QueueConfig.MaxShards, d.QueueConfig.MaxSamplesPerSend = 4, 50
 		got := c.deliver(t, d)
 		n := uint64(s.requests())
 		if n < 4 || got.Delivered != 200-n || got.DeadLetter != 0 || got.Dropped[egress.DroppedRefused] != n {
@@ -193,7 +194,7 @@ func TestSlowStorageGetsShardsAfterTimeout(t *testing.T) {
 			})
 			c.scrapes(100, names("m", 2000)...)
 			d := to("lts")
-			d.RemoteTimeout, d.Queue.MaxSamplesPerSend = 30*time.Second, 20_000
+			d.RemoteTimeout, d.QueueConfig.MaxSamplesPerSend = config.Duration(30*time.Second), 20_000
 			c.lead(c.egress(d))
 			time.Sleep(10 * time.Minute)
 			expect.Equal(t, "delivered samples", c.destination("lts").Delivered, 200_000)
@@ -222,7 +223,7 @@ func TestRequestsGrowAgainAfterOutage(t *testing.T) {
 		s.latency = time.Second
 		c.scrapes(75, names("m", 2000)...)
 		d := to("lts")
-		d.RemoteTimeout, d.Queue.MaxShards = 30*time.Second, 1
+		d.RemoteTimeout, d.QueueConfig.MaxShards = config.Duration(30*time.Second), 1
 		c.lead(c.egress(d))
 		time.Sleep(time.Minute)
 		expect.Equal(t, "delivered samples", c.destination("lts").Delivered, 150_000)

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"golang.org/x/time/rate"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -106,7 +107,7 @@ func TestLimitOnRequestsDoesNotShrinkThem(t *testing.T) {
 				limit.Allow()
 			}
 			d := withDefaults()
-			d.Repeats = egress.RepeatsRefused
+			d.AcceptsRepeats = config.RepeatsRefused
 			began := time.Now()
 			c.lead(c.egress(d))
 			for i := 0; i < 300 && s.count() < scrapes*series; i++ {
@@ -134,7 +135,7 @@ func TestLimitOnRequestsIsNotHeldAgainstThoseThatWait(t *testing.T) {
 		})
 		c.scrapesInParts(1, batches, names("m", batches*series))
 		d := withDefaults()
-		d.Queue.MaxSamplesPerSend = series
+		d.QueueConfig.MaxSamplesPerSend = series
 		c.lead(c.egress(d))
 		time.Sleep(12 * time.Second)
 		s.check(t, batches*series)
@@ -159,7 +160,7 @@ func TestRegroupedRequestThatIsTooOldCostsAFewDozenRequests(t *testing.T) {
 				c.batch("", begin.Add(time.Duration(i)*step).UnixMilli(), names(fmt.Sprint("t", i%targets), series)...)
 			}
 			d := withDefaults()
-			d.OutOfOrderWindow = time.Hour
+			d.OutOfOrderTimeWindow = configuredWindow(time.Hour)
 			got := c.deliver(t, d)
 			s.check(t, (scrapes*targets-tooOld)*series)
 			expect.Equal(t, "too old", int(got.Dropped[egress.DroppedTooOld]), tooOld*series)

@@ -20,7 +20,7 @@ func outageOfManyTenants(t *testing.T) (s *scene, round time.Duration) {
 	s.runFor(2 * time.Minute)
 	s.elect()
 	s.runFor(3 * time.Minute)
-	return s, time.Duration(len(s.groups)) * s.to.Queue.MaxBackoff
+	return s, time.Duration(len(s.groups)) * time.Duration(s.to.QueueConfig.MaxBackoff)
 }
 
 // Any tenant may be the only one for which the storage comes back.

@@ -11,6 +11,7 @@ import (
 	"github.com/golang/snappy"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/internal/wire"
 	"github.com/highlander-io/highlander/test/expect"
@@ -22,9 +23,9 @@ func TestUnsendableBatchesAreDropped(t *testing.T) {
 	for name, change := range map[string]func(*egress.Destination){
 		"joined": func(*egress.Destination) {},
 		"relabeled": func(d *egress.Destination) {
-			d.Relabel = rules(t, "{source_labels: [__name__], action: drop, regex: none}")
+			d.WriteRelabelConfigs = rules(t, "{source_labels: [__name__], action: drop, regex: none}")
 		},
-		"as 2.0": func(d *egress.Destination) { d.Protocol = wire.V2 },
+		"as 2.0": func(d *egress.Destination) { d.ProtobufMessage = config.MessageV2 },
 	} {
 		run(t, name, func(t *testing.T) {
 			c, s := newRig(t, nil)
@@ -85,7 +86,7 @@ func TestFallBackToOnePointZeroStaysSmall(t *testing.T) {
 			})
 		}
 		d := to("lts")
-		d.Protocol = wire.V2
+		d.ProtobufMessage = config.MessageV2
 		c.deliver(t, d)
 		s.check(t, 800)
 	})
@@ -117,8 +118,8 @@ func TestShortSeriesAreSent(t *testing.T) {
 				c.raw("", append([]byte(raw), 0x78, byte(i)), tt.protocol) // an unknown field makes it another one
 			}
 			d := to("lts")
-			d.Protocol = tt.protocol
-			d.Queue.MaxShards, d.Queue.MaxSamplesPerSend, d.Queue.MaxBytesPerSend = 2, 1<<20, 32<<20
+			d.ProtobufMessage = messageOf(tt.protocol)
+			d.QueueConfig.MaxShards, d.QueueConfig.MaxSamplesPerSend, d.QueueConfig.MaxBytesPerSend = 2, 1<<20, 32<<20
 			if got := c.deliver(t, d); got.Delivered != 600_000*tt.samples {
 				t.Errorf("%+v, want all delivered", got)
 			}

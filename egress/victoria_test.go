@@ -13,7 +13,8 @@ func TestStatusHasTheMistakesOfAVictoriaMetricsSetup(t *testing.T) {
 		s.readsZstd, s.flagsPage = true, `-streamAggr.dedupInterval="30s"`
 		series := []string{"a", "b"}
 		d := withDefaults()
-		d.URL, d.Headers = "http://"+storageAddress+"/insert/0/prometheus/api/v1/write", map[string]string{"AccountID": "7"}
+		d.URL = "http://" + storageAddress + "/insert/0/prometheus/api/v1/write"
+		d.Headers = map[string]string{"AccountID": "7"}
 		e := c.egress(d)
 		c.lead(e)
 		c.scrapeFor(time.Minute, series)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress/backlog"
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/egress/probe"
@@ -39,7 +40,7 @@ func (e *Egress) CheckLate(ctx context.Context, name, tenant string, at time.Tim
 	if buffer, err := askBuffer(ctx, d.target.client, tenant); buffer.IsHighlander {
 		return LateCheck{ConfirmsAnyAge: true}, err
 	}
-	check := ageCheck{d.target.client, d.target.Protocol, tenant}
+	check := ageCheck{d.target.client, d.target.protocol(), tenant}
 	// A storage without an out-of-order window accepts an old sample of a new series, but no older one after that. So
 	// send a slightly newer sample first.
 	if refusal, err := check.offer(ctx, at.Add(time.Millisecond)); refusal != "" || err != nil {
@@ -51,13 +52,13 @@ func (e *Egress) CheckLate(ctx context.Context, name, tenant string, at time.Tim
 // ProbeLate tests whether a destination accepts a tenant's sample with timestamp at after it has received a newer one,
 // which requires an out-of-order window. It needs no cluster, and sends directly to the destination. The caller must
 // first have sent the newer sample with Probe. An error means that the test was inconclusive.
-func ProbeLate(ctx context.Context, d Destination, tenant string, at time.Time) (LateCheck, error) {
-	c, err := d.newClient("highlander-doctor", nil, nil, nil)
+func ProbeLate(ctx context.Context, r *config.RemoteWrite, tenant string, at time.Time) (LateCheck, error) {
+	c, protocol, err := newDoctorClient(r)
 	if err != nil {
 		return LateCheck{}, err
 	}
 	defer c.Close()
-	return ageCheck{c, d.Protocol, tenant}.run(ctx, at)
+	return ageCheck{c, protocol, tenant}.run(ctx, at)
 }
 
 // ageCheck tests whether a storage accepts a sample of a given age in a series that already has a newer one.

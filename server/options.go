@@ -106,80 +106,29 @@ func egressDestinations(c *config.Config) []egress.Destination {
 	c = c.WithoutUnusedCredentials()
 	list := make([]egress.Destination, len(c.RemoteWrite))
 	for i := range c.RemoteWrite {
-		list[i] = egressDestination(&c.RemoteWrite[i])
+		list[i] = egress.Destination{RemoteWrite: c.RemoteWrite[i]}
 	}
 	return list
 }
 
-var repeatsByKey = map[string]egress.Repeats{
-	config.RepeatsAccepted: egress.RepeatsAccepted, config.RepeatsRefused: egress.RepeatsRefused,
-}
-
-func egressDestination(r *config.RemoteWrite) egress.Destination {
-	protocol := wire.V1
-	if r.ProtobufMessage == config.MessageV2 {
-		protocol = wire.V2
-	}
-	var window time.Duration // not known
-	if r.OutOfOrderTimeWindow != nil {
-		const none = -1
-		window = cmp.Or(time.Duration(*r.OutOfOrderTimeWindow), none)
-	}
-	return egress.Destination{
-		Name:          r.Name,
-		Positional:    r.Positional,
-		URL:           r.URL,
-		PublicURL:     config.RedactURL(r.URL),
-		Protocol:      protocol,
-		RemoteTimeout: time.Duration(r.RemoteTimeout),
-		Headers:       r.Headers,
-		TenantHeader:  r.TenantHeader,
-		Login:         r.Login,
-		Relabel:       r.WriteRelabelConfigs,
-		Repeats:       repeatsByKey[r.AcceptsRepeats],
-
-		OutOfOrderWindow:  window,
-		NewestFirst:       r.NewestFirst,
-		RoundRobinDNS:     r.RoundRobinDNS,
-		Compact:           r.Compression == config.CompressionCompact,
-		Zstd:              r.Compression == config.CompressionZstd,
-		Snappy:            r.Compression == config.CompressionSnappy,
-		WithoutExemplars:  !r.SendsExemplars(),
-		WithoutHistograms: !r.SendsNativeHistograms(),
-		WithoutMetadata:   !r.SendsMetadata(),
-
-		Queue: egress.Queue{
-			MaxSamplesPerSend: r.QueueConfig.MaxSamplesPerSend,
-			MaxBytesPerSend:   int64(r.QueueConfig.MaxBytesPerSend),
-			MaxBytesPerSecond: int64(r.QueueConfig.MaxBytesPerSecond),
-			MaxShards:         r.QueueConfig.MaxShards,
-			MinBackoff:        time.Duration(r.QueueConfig.MinBackoff),
-			MaxBackoff:        time.Duration(r.QueueConfig.MaxBackoff),
-			SampleAgeLimit:    time.Duration(r.QueueConfig.SampleAgeLimit),
-			BatchSendDeadline: time.Duration(r.QueueConfig.BatchSendDeadline),
-			FullBatch:         r.QueueConfig.FullBatch(),
-		},
-	}
-}
-
 // ProbeDestination sends one sample with the timestamp at to a destination, for `highlander doctor`. See egress.Probe.
 func ProbeDestination(ctx context.Context, r *config.RemoteWrite, tenant string, at time.Time) (tooOld bool, err error) {
-	return egress.Probe(ctx, egressDestination(r), tenant, at)
+	return egress.Probe(ctx, r, tenant, at)
 }
 
 // AskStreamDedup finds out whether a destination deduplicates by time of arrival. See egress.AskStreamDedup.
 func AskStreamDedup(ctx context.Context, r *config.RemoteWrite, tenant string) string {
-	return egress.AskStreamDedup(ctx, egressDestination(r), tenant)
+	return egress.AskStreamDedup(ctx, r, tenant)
 }
 
 // AskBuffer finds out whether a destination is another highlander. See egress.AskBuffer.
 func AskBuffer(ctx context.Context, r *config.RemoteWrite, tenant string) (egress.Buffer, error) {
-	return egress.AskBuffer(ctx, egressDestination(r), tenant)
+	return egress.AskBuffer(ctx, r, tenant)
 }
 
 // ProbeLate asks a destination whether it accepts a sample with the timestamp at behind a newer one. See egress.ProbeLate.
 func ProbeLate(ctx context.Context, r *config.RemoteWrite, tenant string, at time.Time) (egress.LateCheck, error) {
-	return egress.ProbeLate(ctx, egressDestination(r), tenant, at)
+	return egress.ProbeLate(ctx, r, tenant, at)
 }
 
 // applicableConfig returns the configuration after a reload: now, with those values of next that a running node can change. The other

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/prometheus/prompb"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -136,7 +137,7 @@ func TestRepeatsOfOneGroupCostNoOther(t *testing.T) {
 
 func TestLostResponseCostsOneRepeat(t *testing.T) {
 	runWith(t, "200 ms away", kind{heads: 1, latency: 200 * time.Millisecond}, func(t *testing.T, r *rig) {
-		r.destination.Repeats = egress.RepeatsRefused
+		r.destination.AcceptsRepeats = config.RepeatsRefused
 		r.backlog(40, source{group: "a", series: 1000, shards: 1})
 		r.onRequest(func(n int, _ *prompb.WriteRequest) fault { return fault{losesResponse: n == 20} })
 		r.lead()
@@ -199,7 +200,7 @@ func TestFailingGroupIsNotOvertaken(t *testing.T) {
 func TestSmallRequestsKeepUp(t *testing.T) {
 	for _, window := range []time.Duration{0, time.Hour} {
 		runWith(t, fmt.Sprint("window ", window), kind{heads: 1, window: window, latency: 150 * time.Millisecond}, func(t *testing.T, r *rig) {
-			r.destination.Queue.MaxSamplesPerSend = 500
+			r.destination.QueueConfig.MaxSamplesPerSend = 500
 			r.lead()
 			for range 6 {
 				r.scrape(source{group: "a", series: 20_000, shards: 40}, time.Now())
@@ -218,7 +219,7 @@ func TestBacklogIsRegrouped(t *testing.T) {
 	} {
 		runWith(t, fmt.Sprint("window ", window), kind{heads: 1, window: window, latency: time.Second}, func(t *testing.T, r *rig) {
 			const samples = 5000 * 60
-			r.destination.Queue.MaxSamplesPerSend, r.destination.Queue.MaxShards = 5000, 2
+			r.destination.QueueConfig.MaxSamplesPerSend, r.destination.QueueConfig.MaxShards = 5000, 2
 			r.backlog(60, source{group: "a", series: 5000, shards: 3})
 			records := 0
 			r.onRequest(func(_ int, req *prompb.WriteRequest) fault {
@@ -241,7 +242,7 @@ func TestBacklogIsRegrouped(t *testing.T) {
 // The storage loses its window while a backlog is regrouped, and one of its heads is down.
 func TestRefusedRepeatEndsRegrouping(t *testing.T) {
 	runWith(t, "no window after all", likeCortex, func(_ *testing.T, r *rig) {
-		r.destination.Repeats = egress.RepeatsAccepted
+		r.destination.AcceptsRepeats = config.RepeatsAccepted
 		r.backlog(100, source{group: "a", series: 200, shards: 2})
 		r.storage.isDown[0] = true
 		r.lead()
@@ -256,7 +257,7 @@ func TestLateGroupIsNotMadeTooOld(t *testing.T) {
 	for _, late := range []time.Duration{40 * time.Minute, 55 * time.Minute} {
 		runWith(t, late.String(), kind{heads: 1, latency: 20 * time.Millisecond}, func(_ *testing.T, r *rig) {
 			const scrapes = 200
-			r.destination.Queue.MaxSamplesPerSend = 50
+			r.destination.QueueConfig.MaxSamplesPerSend = 50
 			for i := range scrapes {
 				at := time.Now().Add(time.Duration(i-scrapes) * time.Minute)
 				r.scrape(source{group: "a", series: 10, shards: 1}, at)
@@ -282,7 +283,7 @@ func TestToldWindowBoundsRequests(t *testing.T) {
 		"before the window": {window: 5 * time.Minute, span: 150 * time.Second, probesMax: 10},
 	} {
 		runWith(t, name, kind{heads: 1, window: tt.window, latency: 50 * time.Millisecond}, func(t *testing.T, r *rig) {
-			r.destination.OutOfOrderWindow = tt.window
+			r.destination.OutOfOrderTimeWindow = configuredWindow(tt.window)
 			r.backlog(200, source{group: "a", series: series, shards: 1})
 			longest, fewest, probes := time.Duration(0), series, 0
 			r.onRequest(func(n int, req *prompb.WriteRequest) fault {
@@ -326,7 +327,7 @@ func TestToldWindowThatAnotherSiteHasMoved(t *testing.T) {
 	for name, keepsGood := range map[string]bool{"Prometheus": false, "Cortex": true} {
 		k := kind{heads: 1, window: window, latency: 50 * time.Millisecond, keepsGood: keepsGood, scrapesItself: true}
 		runWith(t, name, k, func(_ *testing.T, r *rig) {
-			r.destination.OutOfOrderWindow = window
+			r.destination.OutOfOrderTimeWindow = configuredWindow(window)
 			r.backlog(160, source{group: "a", series: 100, shards: 1})
 			r.onRequest(func(n int, _ *prompb.WriteRequest) fault { return fault{losesResponse: n%4 == 0} })
 			r.lead()

@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/prompb"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/internal/wire"
@@ -43,16 +44,19 @@ type rig struct {
 	stop    func()
 }
 
+// configuredWindow returns the value of out_of_order_time_window; zero: not set; negative: the storage has none.
+func configuredWindow(window time.Duration) *config.Duration {
+	if window == 0 {
+		return nil
+	}
+	return new(config.Duration(max(window, 0)))
+}
+
 func newRig(t *testing.T, k kind) *rig {
 	r := &rig{t: t, state: fsm.New(fsm.Options{}), storage: newStore(t, k), direct: newStore(t, k), stop: func() {}}
 	r.dial = pipes.Serve(t, r.storage)
-	r.destination = egress.Destination{
-		Name: "lts", URL: "http://storage.example/push", Protocol: wire.V1, RemoteTimeout: 30 * time.Second,
-		Queue: egress.Queue{
-			MaxSamplesPerSend: 150_000, MaxBytesPerSend: 32 << 20, MaxShards: 16,
-			MinBackoff: 30 * time.Millisecond, MaxBackoff: 5 * time.Second,
-		},
-	}
+	r.destination = egress.Destination{RemoteWrite: config.DefaultRemoteWrite()}
+	r.destination.Name, r.destination.URL = "lts", "http://storage.example/push"
 	r.apply(expect.Value(fsm.Encode(&fsm.ClusterOp{FeatureLevel: fsm.BaseLevel})))
 	r.apply(expect.Value(fsm.Encode(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts", URL: r.destination.URL})))
 	t.Cleanup(func() { r.stop() })

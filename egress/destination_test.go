@@ -1,11 +1,11 @@
-package server_test
+package egress_test
 
 import (
 	"cmp"
 	"testing"
 
 	"github.com/highlander-io/highlander/config"
-	"github.com/highlander-io/highlander/server"
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -14,7 +14,7 @@ func TestWindowOfZeroInTheFileMeansNone(t *testing.T) {
 	for key, sign := range map[string]int{"": 0, ", out_of_order_time_window: 0s": -1, ", out_of_order_time_window: 1h": 1} {
 		c, _, err := config.Parse([]byte("remote_write: [{name: lts, url: 'http://lts.example/w'" + key + "}]"))
 		expect.NoError(t, err)
-		window := server.NewDataPath(&c).Destinations[0].OutOfOrderWindow
+		window := egress.WindowOf(&egress.Destination{RemoteWrite: c.RemoteWrite[0]})
 		expect.Equal(t, "sign of the window with"+key, cmp.Compare(window, 0), sign)
 	}
 }
