@@ -18,7 +18,7 @@
 //	CFG-5  Two nodes with the same Hash decide alike. Keys that may differ from node to node (names, paths, addresses, sizes of
 //	       disks, files with credentials) are not part of it.
 //	CFG-6  The file that `config default` prints has every scalar key at its default.
-//	CFG-7  Another spelling of a value (spelling.go, home.go) counts only if the value cannot be used as it stands. So a file
+//	CFG-7  Another spelling of a value (spelling.go) counts only if the value cannot be used as it stands. So a file
 //	       that works keeps its meaning. For the same reason, variables are expanded only on request.
 //
 // # Decisions

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"strconv"
 	"strings"
@@ -72,3 +73,18 @@ func (s Share) String() string { return strconv.FormatFloat(float64(s), 'f', -1,
 
 // MarshalYAML writes a percentage as UnmarshalText reads it.
 func (s Share) MarshalYAML() (any, error) { return s.String(), nil }
+
+// maxBytesKey is the one size that may also be written as a percentage of the disk.
+const maxBytesKey = "storage.max_bytes"
+
+// defaultShareOfDisk is the percentage of the disk that the log may use if storage.max_bytes is 0.
+const defaultShareOfDisk Share = 80
+
+// ShareOfDisk returns the percentage of the disk that the log may take while MaxBytes is 0: the value of
+// storage.max_bytes if that is written like 50%, or else the default.
+func (s Storage) ShareOfDisk() Share { return cmp.Or(s.maxOfDisk, defaultShareOfDisk) }
+
+// isShareOfDisk reports whether a key and its value give the limit of the log as a percentage.
+func isShareOfDisk(key, value string) bool {
+	return key == maxBytesKey && strings.HasSuffix(strings.TrimSpace(value), "%")
+}

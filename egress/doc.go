@@ -7,20 +7,23 @@
 // pass its one gate.
 //
 // This package has the life cycle, the status, skip, replay, newest_first and the reports to a central highlander.
-// delivery.go wires the packages below internal, each of which imports only those above it:
+// delivery.go wires the sub-packages. A batch passes them in this order:
 //
-//	chance   the one source of random choices, which a simulation can seed
 //	backlog  the lanes, and the log as one of them sees it
-//	payload  decodes, filters and divides requests, and counts their samples
-//	fixture  a log in memory, for the tests of the packages that follow
-//	flow     when a request may go and how large it is; whose samples are accepted; the health of a lane
-//	verdict  what follows a response, and what proves a refusal: pure functions, whose table tests list the rules
-//	probe    what the destination has shown, the six kinds of probe, and the window test that confirms a window
-//	cursor   cursor commands, dead letters, and which tenants and groups are isolated in lanes
 //	plan     turns stretches of the log into tasks, and regroups a backlog by series
-//	send     carries out verdicts, through package client, which makes single attempts
+//	payload  decodes, filters and divides requests, and counts their samples
+//	send     sends the request of a task, and repeats or divides it until each sample has an outcome
+//	flow     when a request may go and how large it is; whose samples are accepted; the health of a lane
+//	client   makes one attempt, and classifies the response
+//	verdict  what follows a response, and what proves a refusal: pure functions, whose table tests list the rules
+//	probe    what the destination has shown, the kinds of probe, and the window test that confirms a window
+//	cursor   cursor commands, dead letters, and which tenants and groups are isolated in lanes
 //
-// A batch goes from plan through send to cursor.
+// Only send gives samples of the log to the client. This package also calls the client, for empty requests, test
+// samples and reports. The other packages only read its answers.
+//
+// Package random is the one source of random choices, which a simulation can seed. Package fixture is a log in memory
+// for the tests of the sub-packages.
 //
 // # Invariants
 //

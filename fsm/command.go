@@ -59,25 +59,25 @@ var commands = []fielded{
 	KindSwitchoverEnd: (*SwitchoverEnd)(nil),  // switchover.go
 	KindRetention:     (*Retention)(nil),      // retention.go
 	KindReplay:        (*ReplayOp)(nil),       // replay.go
-	KindWindow:        (*WindowProgress)(nil), // window.go
+	KindWindow:        (*WindowProgress)(nil), // cursor.go
 	KindClock:         (*ClockOp)(nil),        // clock.go
 	KindHistory:       (*HistoryOp)(nil),      // delivery_history.go
-	KindOvertake:      (*Overtake)(nil),       // overtake.go
+	KindOvertake:      (*Overtake)(nil),       // lane.go
 	KindTenant:        (*TenantOp)(nil),       // tenant.go
 	KindGap:           (*GapOp)(nil),          // gap_op.go
 	KindGapWatch:      (*GapWatch)(nil),       // gap_op.go
 
 	KindLateBatch:     (*LateBatch)(nil),     // late.go
-	KindStandbyCounts: (*StandbyCounts)(nil), // standby_samples.go
+	KindStandbyCounts: (*StandbyCounts)(nil), // counters.go
 
 	KindLease:       (*LeaseOp)(nil),     // lease.go
-	KindVerifyRun:   (*VerifyRun)(nil),   // verification.go
-	KindGapAttempts: (*GapAttempts)(nil), // gap_attempts.go
+	KindVerifyRun:   (*VerifyRun)(nil),   // proof.go
+	KindGapAttempts: (*GapAttempts)(nil), // attempts.go
 
 	KindProof: (*Proof)(nil), // proof.go
 
-	KindReplicas:            (*ReplicasSeen)(nil),        // replicas.go
-	KindDestinationAttempts: (*DestinationAttempts)(nil), // destination_attempts.go
+	KindReplicas:            (*ReplicasSeen)(nil),        // group.go
+	KindDestinationAttempts: (*DestinationAttempts)(nil), // attempts.go
 }
 
 // fielded is a type that can be written to the log and read from it. Its method encodeOrDecode does both, and checks the fields each time.

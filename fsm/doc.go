@@ -6,36 +6,8 @@
 //	Group + arrivals + now ─▶ Decide (switchover_rule.go) ─▶ Switchover, which the leader proposes
 //
 // command.go lists the commands. Each has its fields, their format and what it changes in one file. FSM is the lock in front of the state.
-// Four more files are about the size of state and log:
 //
-//	forget.go    groups and sources that make room for others
-//	requests.go  the latest batches, to recognise a second copy
-//	floor.go     the retention floor
-//	usage.go     how much of the log each group holds
-//
-// clock.go keeps a clock that was wrong for a while from deciding anything for good.
-//
-// path.go says which sources are paths of one server, and switchover_path.go when another of them takes over.
-//
-// Three files are about sending delivered entries again:
-//
-//	retention.go  which entries every node keeps for that
-//	hold.go       entries that are kept because a destination refused samples as too old
-//	replay.go     the cursor that sends them
-//
-// Three files are about the periods that a group or a destination lacks:
-//
-//	gap.go       one gap, and how it is narrowed
-//	gap_list.go  the bounded list
-//	gap_op.go    its commands, and the provisional gaps of a group
-//
-// These files are about the commands verify and refill:
-//
-//	lease.go                 one writer at a time adds old samples to a group
-//	proof.go                 the verified time range of a storage, and the findings
-//	verification.go          the same below Level8
-//	destination_attempts.go  what unattended refills have made of each gap at each destination
-//	gap_attempts.go          the same below Level9, for one destination
+// Proof replaces VerifyRun from Level8 on, and DestinationAttempts replaces GapAttempts from Level9 on.
 //
 // # Format
 //

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/highlander-io/highlander/egress/flow"
 	"github.com/highlander-io/highlander/egress/payload"
 	"github.com/highlander-io/highlander/fsm"
 )
@@ -138,4 +139,115 @@ func (f *gapFinder) recordDelivery(a *payload.Account) {
 		last.samples = 0
 	}
 	f.delivered[a.Group] = lastDelivery{max(last.newest, a.Period.To), last.samples + a.Tally.Delivered}
+}
+
+const (
+	// The last minute is counted in minuteSlots slots.
+	minuteSlots = 6
+	slotTime    = time.Minute / minuteSlots
+	// toleratedLossPercent is the share of a minute's samples that may be lost without a report. A few series that a
+	// second sender also writes can explain that much.
+	toleratedLossPercent = 1
+)
+
+// lossRates tracks, for each group of a lane, how many samples of the last minute were dropped as out of order. The
+// minute refers to when the batches entered the log, so a backlog is judged like live samples.
+type lossRates map[fsm.GroupID]*lossRate
+
+type lossRate struct {
+	slots  [minuteSlots]lossSlot
+	newest int64 // the newest sample time of a batch of which something was delivered
+}
+
+type lossSlot struct{ number, samples, lost uint64 }
+
+// observe adds the lane's next account, and reports whether its group now loses more than toleratedLossPercent. It
+// counts the samples of the last minute that were dropped as out of order, except for possible repeats, which the
+// storage already has.
+func (rates lossRates) observe(a *payload.Account) (loss flow.GroupLoss, isLarge bool) {
+	if len(rates) > fsm.GroupsMax {
+		clear(rates)
+	}
+	if rates[a.Group] == nil {
+		rates[a.Group] = &lossRate{}
+	}
+	r := rates[a.Group]
+	lost := a.Tally.Dropped[outOfOrder]
+	if r.mayBeRepeat(a) {
+		lost = 0
+	}
+	if a.Tally.Delivered > 0 {
+		r.newest = max(r.newest, a.Period.To)
+	}
+	number := uint64(a.Proposed / slotTime.Milliseconds())
+	slot := &r.slots[number%minuteSlots]
+	if slot.number != number {
+		*slot = lossSlot{number: number}
+	}
+	slot.samples += a.Backlog.Samples
+	slot.lost += lost
+
+	loss.Group = a.Group
+	for _, s := range r.slots {
+		if number-s.number < minuteSlots {
+			loss.Samples += s.samples
+			loss.Lost += s.lost
+		}
+	}
+	return loss, lost > 0 && 100*loss.Lost > toleratedLossPercent*loss.Samples
+}
+
+// mayBeRepeat reports whether the storage may already have an account's samples, so that their refusal is not a loss.
+// An earlier leader may have delivered them. Or they are more than 30 seconds older than the group's newest delivered
+// sample, which suggests that a server is sending a period again, as a server with one remote-write queue for each
+// highlander node does.
+func (r *lossRate) mayBeRepeat(a *payload.Account) bool {
+	return a.MayBeRepeat || r.newest-a.Period.To > fsm.GapThreshold(0)
+}
+
+// trackedSeriesMax bounds the refused series that are remembered for one loss.
+const trackedSeriesMax = 1 << 16
+
+// refusedSeries tracks which series a storage refuses as out of order and which it accepts, to distinguish an outdated
+// backlog from harmless refusals.
+type refusedSeries struct {
+	refused map[uint64]bool // their last sample was refused
+	resumed int             // series that were accepted after a refusal
+	others  map[uint64]bool // accepted, and not refused before
+}
+
+func newRefusedSeries() *refusedSeries {
+	return &refusedSeries{refused: map[uint64]bool{}, others: map[uint64]bool{}}
+}
+
+// add records the series of the group's next account. A series that is accepted after it was refused counts as resumed,
+// which suggests that the refused samples were only repeats.
+func (s *refusedSeries) add(a *payload.Account) {
+	refused, accepted := a.AnsweredSeries()
+	for _, series := range refused {
+		if len(s.refused) < trackedSeriesMax {
+			s.refused[series] = true
+		}
+	}
+	for _, series := range accepted {
+		if s.refused[series] {
+			delete(s.refused, series)
+			s.resumed++
+		} else {
+			s.others[series] = true
+		}
+	}
+}
+
+// isGroupAccepted reports whether the storage accepts the group's samples again. A few accepted series do not show
+// that: they may belong to a pod that was deleted before the servers bypassed highlander.
+func (s *refusedSeries) isGroupAccepted() bool {
+	// A new leader resends what the previous one delivered. Those repeats end with the newest sample of each series,
+	// which the storage accepts again. A tenth of the series is enough, because in a bypassed backlog no refused series
+	// resumes.
+	if 10*s.resumed > len(s.refused) {
+		return true
+	}
+	// Another sender writes some of the group's series too, and only these are refused.
+	return len(s.others) >= len(s.refused)
 }

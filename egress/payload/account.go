@@ -3,6 +3,7 @@ package payload
 import (
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/highlander-io/highlander/egress/backlog"
 	"github.com/highlander-io/highlander/egress/client"
@@ -136,4 +137,128 @@ func (c *Contents) MakeLetters(answer client.Answer) {
 		c.Account.Letters = append(c.Account.Letters, l)
 		c.Account.mu.Unlock()
 	}
+}
+
+// answeredPiece is a piece of which the destination has accepted samples, or has refused some as out of order. It is
+// kept undecoded until the cursor passes it, because its series hardly ever matter.
+type answeredPiece struct {
+	part         wire.Part
+	protocol     wire.Protocol
+	delivered    uint64
+	isOutOfOrder bool
+}
+
+// keepAnswered remembers a piece that was delivered at least in part, or refused as out of order, and ignores any
+// other. delivered counts its stored samples, and reason is why the rest were dropped. AnsweredSeries later lists the
+// series of these pieces, which show whether such refusals were harmless repeats or a real loss.
+func (a *Account) keepAnswered(p Piece, protocol wire.Protocol, delivered uint64, reason string) {
+	if a.Backlog.Samples == 0 { // a probe
+		return
+	}
+	isOutOfOrder := reason == string(client.OutOfOrder) && delivered < p.Counts.Samples()
+	if delivered == 0 && !isOutOfOrder {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.answered = append(a.answered, answeredPiece{p.Part, protocol, delivered, isOutOfOrder})
+}
+
+// AnsweredSeries decodes what was sent, and returns the hashes of the series that were refused as out of order, and of
+// those that were accepted. A series may be in both lists. All samples must have their outcomes.
+func (a *Account) AnsweredSeries() (refused, accepted []uint64) {
+	for _, p := range a.answered {
+		c, err := Piece{Part: p.part}.Decode(p.protocol)
+		if err != nil {
+			continue
+		}
+		// A storage may say how many samples it has written, but not which. Of a repeat it writes one for each series.
+		isAccepted := 2*p.delivered >= uint64(len(c.Series))
+		for _, s := range c.Series {
+			if p.isOutOfOrder {
+				refused = append(refused, s.Hash)
+			}
+			if isAccepted {
+				accepted = append(accepted, s.Hash)
+			}
+		}
+	}
+	return refused, accepted
+}
+
+// batchSpanMax is longer than the scrapes in one request of a source can span. Older samples in a batch have timestamps
+// set by their exporter.
+const batchSpanMax = 3 * time.Hour
+
+// lossReasons are the reasons of drops that leave a period missing, if they hit a whole batch.
+var lossReasons = [...]string{fsm.DroppedTooOld, fsm.DroppedAgeLimit, string(client.OutOfOrder), DroppedUnsendable}
+
+// PeriodOf returns the time range of a batch's samples, without implausible timestamps: it ends at most fsm.FutureMax
+// after the batch was accepted, and is at most batchSpanMax long.
+func PeriodOf(b *backlog.Batch) fsm.Period {
+	to := max(1, min(b.Counts.MaxTime, b.Time+fsm.FutureMax.Milliseconds()))
+	return fsm.Period{From: min(max(1, b.Counts.MinTime, to-batchSpanMax.Milliseconds()), to), To: to}
+}
+
+// Join merges the account of the group's next batch into a, when both are regrouped together. It does not merge the
+// tallies.
+func (a *Account) Join(next *Account) {
+	a.Index = next.Index
+	a.Source = next.Source
+	a.Backlog = a.Backlog.Plus(next.Backlog)
+	switch {
+	case next.Period == fsm.Period{}:
+	case a.Period == fsm.Period{}:
+		a.Period = next.Period
+		a.firstNewest = next.firstNewest
+	default:
+		a.Period = fsm.Period{From: min(a.Period.From, next.Period.From), To: max(a.Period.To, next.Period.To)}
+	}
+}
+
+// recordCut records that the samples before a time are dropped. Lost uses that to report only the beginning of the
+// account's period as missing.
+func (a *Account) recordCut(before int64, samples uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.cutBefore = max(a.cutBefore, before)
+	if before > a.Period.From {
+		a.cutSamples += samples
+	}
+}
+
+// Lost returns the period for which the account's samples did not reach the destination, and the most frequent drop
+// reason. Normally that is the account's whole period, and cause is empty unless more samples were lost than delivered.
+// If only the samples before some time were dropped (cutBefore), the period ends at that time, provided that they were
+// the majority or included the whole first batch (up to firstNewest). All samples must already have an outcome.
+func (a *Account) Lost() (p fsm.Period, cause string) {
+	var most, all uint64
+	for _, reason := range lossReasons {
+		n := a.Tally.Dropped[reason]
+		all += n
+		if n > most {
+			most, cause = n, reason
+		}
+	}
+	p = a.Period
+	isMost := all > a.Tally.Delivered
+	resumesAtCut := a.Tally.Delivered > 0 && a.Tally.Delivered+a.cutSamples >= all // most of the rest was delivered
+	if resumesAtCut && a.cutBefore > p.From && (isMost || a.cutBefore > a.firstNewest) {
+		p.To = min(p.To, a.cutBefore-1)
+	} else if !isMost {
+		cause = ""
+	}
+	return p, cause
+}
+
+// LostOfLate returns the period for which a late batch's samples did not reach the destination, and the main reason.
+// cause is empty if at most some series are missing. Late batches never become dead letters, so a refusal for any
+// reason leaves their period missing, and is reported as too old. The log holds such samples like those that are too
+// old, and a replay closes their gap in the same way.
+func (a *Account) LostOfLate() (p fsm.Period, cause string) {
+	refused := a.Tally.Dropped[DroppedRefused]
+	if refused > 0 && refused+a.Tally.Dropped[fsm.DroppedTooOld] > a.Tally.Delivered {
+		return a.Period, fsm.DroppedTooOld
+	}
+	return a.Lost()
 }

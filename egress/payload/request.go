@@ -17,11 +17,19 @@
 package payload
 
 import (
+	"cmp"
 	"math"
 	"slices"
+	"strconv"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
+	"github.com/prometheus/prometheus/prompb"
+	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
+
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/internal/sitelink"
 	"github.com/highlander-io/highlander/internal/wire"
 )
 
@@ -201,4 +209,84 @@ func (r *Request) reduce(needs func(*wire.Counts) bool, sel wire.Selection, reas
 // Remove removes the pieces whose account matches, without counting their samples.
 func (r *Request) Remove(matches func(*Account) bool) {
 	r.Pieces = slices.DeleteFunc(slices.Clone(r.Pieces), func(p Piece) bool { return matches(p.Account) })
+}
+
+// RequestFor returns the request that sends a dead letter again, in the protocol that the destination gets now.
+func (f *Filter) RequestFor(l *fsm.DeadLetter) (*Request, error) {
+	p := Piece{Account: &Account{Group: l.Group, Index: l.Index}}
+	p.Body = l.Body
+	p.Counts.Floats = uint32(l.Samples)
+	protocol := f.ProtocolFor(l.Protocol)
+	if protocol != l.Protocol {
+		raw, err := wire.Decompress(nil, l.Body, decodedMax)
+		if err == nil {
+			raw, err = wire.ToV1(nil, raw)
+		}
+		if err != nil {
+			return nil, err
+		}
+		p.Body = wire.Compress(nil, raw)
+	}
+	if protocol == wire.V1 && f.sendsClassic() {
+		body, _, err := Scan(p.Body, protocol)
+		if err != nil {
+			return nil, err
+		}
+		if len(sendableSeries(body)) < len(body.Series) {
+			return nil, errTooManyBuckets
+		}
+		p.layouts = cmp.Or(f.layouts.find(l.Group), &layouts{}) // a letter does not show how its source sends
+		p.measureClassic(nil)
+	}
+	return &Request{l.Group.Tenant, protocol, []Piece{p}}, nil
+}
+
+// AgeProbe returns a probe that asks whether a time is too old. Its series is named after that time, and so has no other
+// sample that it could overtake, or for which it could be refused. It has the labels of like, by which a gateway may
+// route. Its value is a staleness marker, which no query returns.
+func (c *Contents) AgeProbe(like Series, at int64, protocol wire.Protocol) (*Request, error) {
+	b := labels.NewBuilder(labels.EmptyLabels())
+	for _, l := range c.body.Labels(int(like.records[0]), nil) {
+		b.Set(l.Name, l.Value)
+	}
+	b.Set("__name__", sitelink.ProbeSeries).Set("highlander_probe", strconv.FormatInt(at, 10))
+	raw, err := encodeAgeProbe(b.Labels(), at, protocol)
+	p := Piece{Account: &Account{Group: c.Account.Group, Index: c.Account.Index}}
+	p.Body = wire.Compress(nil, raw)
+	p.Counts = wire.Counts{Series: 1, Floats: 1, MinTime: at, MaxTime: at}
+	return &Request{c.Account.Group.Tenant, protocol, []Piece{p}}, err
+}
+
+func encodeAgeProbe(series labels.Labels, at int64, protocol wire.Protocol) ([]byte, error) {
+	stale := math.Float64frombits(value.StaleNaN)
+	if protocol == wire.V1 {
+		return (&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
+			Labels: prompb.FromLabels(series, nil), Samples: []prompb.Sample{{Value: stale, Timestamp: at}},
+		}}}).Marshal()
+	}
+	symbols := writev2.NewSymbolTable()
+	refs := symbols.SymbolizeLabels(series, nil)
+	return (&writev2.Request{Symbols: symbols.Symbols(), Timeseries: []writev2.TimeSeries{{
+		LabelsRefs: refs, Samples: []writev2.Sample{{Value: stale, Timestamp: at}},
+	}}}).Marshal()
+}
+
+// DropTooOld removes the samples up to the time that upTo returns for their group, and counts them as too old.
+func (r *Request) DropTooOld(upTo func(fsm.GroupID) int64) {
+	hasOld := func(p Piece) bool { return p.Counts.Samples() > 0 && p.Counts.MinTime <= upTo(p.Account.Group) }
+	if !slices.ContainsFunc(r.Pieces, hasOld) {
+		return
+	}
+	var left []Piece
+	for _, p := range r.Pieces {
+		if !hasOld(p) {
+			left = append(left, p)
+			continue
+		}
+		one := &Inspection{Request: r.With(p), counts: p.Counts}
+		for _, rest := range one.DropUpTo(upTo(p.Account.Group), fsm.DroppedTooOld).Parts {
+			left = append(left, rest.Pieces...)
+		}
+	}
+	r.Pieces = left
 }

@@ -1,9 +1,7 @@
 // Package auth holds the keys with which highlander connects and authenticates to a storage or a Prometheus server, and
 // adds their credentials to requests. The configuration, delivery and verify all use its type Login.
 //
-// login.go has the keys, and round_tripper.go builds the round tripper. token.go, azure.go and sign.go wrap the
-// libraries that fetch credentials. A new authentication method needs a field in Login, and a case in methods and in
-// NewRoundTripper.
+// A new authentication method needs a field in Login, and a case in methods and in NewRoundTripper.
 package auth
 
 import (

@@ -6,15 +6,6 @@
 //
 // FORMAT.md specifies the body and the HTTP exchange, and DECISIONS.md explains the design.
 //
-//	format.go        the header, the columns and their codes
-//	record.go        splits a message into records
-//	values.go        sample values, in both directions
-//	session.go       the sender's side: which keys the receiver knows
-//	encode.go        writes the columns
-//	decode.go        reads the columns
-//	dictionary.go    the receiver's side of one session
-//	dictionaries.go  all sessions of a receiver, and their memory limits
-//
 // # Invariants
 //
 //  1. Decode returns a message, and learns from a body, only if the message has the checksum that the body declares.

@@ -2,6 +2,15 @@
 // different releases, so the values must not change.
 package sitelink
 
+import (
+	"encoding/json"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+)
+
 const (
 	// HeaderHighlander is the response header that identifies a highlander and lists its capabilities. It tells a sender
 	// that 2xx means buffered, not stored. It has no version, because unauthenticated clients see it too. Releases up to
@@ -16,3 +25,84 @@ const (
 	// ProbeSeries is the metric name of the samples that highlander creates to test a destination.
 	ProbeSeries = "highlander_doctor"
 )
+
+const (
+	// HeaderReport in a probe carries a Report as JSON. A request with samples never has it, because a proxy that objects
+	// to the header would refuse the samples too. Its name avoids the prefix X-Highlander-, like HeaderBacklog.
+	HeaderReport = "Highlander-Site"
+	// CapabilityReport is listed in HeaderHighlander by a node that reads HeaderReport.
+	CapabilityReport = "site-report"
+
+	// IdleAfter is longer than the usual pause between a site's deliveries. A site that has had nothing to deliver for
+	// so long sends a report, from which the centre learns that the link is not the cause.
+	IdleAfter = 150 * time.Second
+
+	reportBytesMax  = 5000 // more than Encode returns; usual proxies accept a header of 8 KiB
+	kindsMax        = 10
+	subjectRunesMax = 48
+)
+
+// Report is what a site tells a central highlander about itself. It has no times, because the clocks may differ.
+type Report struct {
+	Version  string    `json:"version"`
+	Nodes    uint16    `json:"nodes"`
+	NodesUp  uint16    `json:"nodes_up"`
+	Problems []Problem `json:"problems,omitempty"` // one for each kind, critical ones first
+	// The backlog is the one for this central highlander. Its age omits the wait for batch_send_deadline.
+	BacklogSeconds uint64 `json:"backlog_seconds,omitzero"`
+	BacklogBytes   uint64 `json:"backlog_bytes,omitzero"`
+	// TimeToFullSeconds is absent while no backlog grows, and OutageCoveredSeconds while no samples arrive.
+	TimeToFullSeconds    *uint64 `json:"time_to_full_seconds,omitempty"`
+	OutageCoveredSeconds *uint64 `json:"outage_covered_seconds,omitempty"`
+}
+
+// Problem stands for a site's problems of one kind. Subject is the subject of the first one.
+type Problem struct {
+	Kind     string `json:"kind"`
+	Severity string `json:"severity"`
+	Subject  string `json:"subject,omitempty"`
+	More     uint16 `json:"more,omitzero"`
+}
+
+// Heard is a Report as a central highlander has received it.
+type Heard struct {
+	Report
+	Source string    `json:"source"`
+	At     time.Time `json:"at"`
+}
+
+// Encode returns the value of HeaderReport.
+func (r Report) Encode() string {
+	value, _ := json.Marshal(r.bounded()) // its types cannot fail
+	return string(value)
+}
+
+// ParseReport reads the value of HeaderReport. The texts of the result are short and printable, whatever was sent.
+func ParseReport(value string) (r Report, ok bool) {
+	ok = len(value) <= reportBytesMax && json.Unmarshal([]byte(value), &r) == nil && r.Nodes > 0
+	return r.bounded(), ok
+}
+
+var isWord = regexp.MustCompile(`^[\w.+~-]{1,40}$`).MatchString
+
+func wordOr(word, otherwise string) string {
+	if isWord(word) {
+		return word
+	}
+	return otherwise
+}
+
+func (r Report) bounded() Report {
+	r.Version = wordOr(r.Version, "unknown")
+	r.Problems = slices.Clone(r.Problems[:min(len(r.Problems), kindsMax)])
+	for i := range r.Problems {
+		p := &r.Problems[i]
+		p.Kind = wordOr(p.Kind, "other")
+		if p.Severity != "critical" {
+			p.Severity = "warning"
+		}
+		subject := slices.DeleteFunc([]rune(strings.TrimSpace(p.Subject)), func(c rune) bool { return !unicode.IsPrint(c) })
+		p.Subject = string(subject[:min(len(subject), subjectRunesMax)])
+	}
+	return r
+}

@@ -112,7 +112,7 @@ var ofVerify = []mutation{
 	},
 	{
 		name:     "a narrowed verify proves the storage",
-		file:     "fsm/verification.go",
+		file:     "fsm/proof.go",
 		old:      `r.IsNarrowed || `,
 		new:      ``,
 		caughtBy: in("fsm", "WhatRunsOfVerifyProve"),

@@ -7,8 +7,33 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+	"unicode/utf16"
 	"unicode/utf8"
 )
+
+// EscapeUnprintable writes the characters that could control a terminal, or turn its text round, as \uXXXX (CLI-4).
+// Line breaks stay. In JSON the result means the same.
+func EscapeUnprintable(s string) string {
+	var escaped strings.Builder
+	for _, r := range s {
+		if r == '\n' || unicode.IsPrint(r) {
+			escaped.WriteRune(r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			fmt.Fprintf(&escaped, `\u%04x`, unit)
+		}
+	}
+	return escaped.String()
+}
+
+// Printable returns s, quoted if it contains unprintable characters, which could control the terminal.
+func Printable(s string) string {
+	if utf8.ValidString(s) && strings.IndexFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) < 0 {
+		return s
+	}
+	return strconv.Quote(s)
+}
 
 // Messages for operators contain commands between backquotes. Names in them come from clients, and may contain any
 // characters. The functions in this file format both so that a command can be pasted into a shell, and a name is never
