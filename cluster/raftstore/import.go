@@ -48,13 +48,6 @@ func WriteSnapshot(dir string, meta raft.SnapshotMeta, state raft.FSMSnapshot) e
 	return state.Persist(sink)
 }
 
-// PeekSnapshot returns the index and the state of the newest intact snapshot in a data directory, or index 0 if there
-// is none. Unlike Raft's store, it writes nothing. Any error wraps ErrVersion.
-func PeekSnapshot(dir string) (index uint64, state []byte, err error) {
-	meta, state, err := PeekSnapshotMeta(dir)
-	return meta.Index, state, err
-}
-
 // PeekSnapshotMeta returns the metadata and the state of the newest intact snapshot in a data directory, or zero values
 // if there is none. It reads the files of Raft's snapshot store directly, and writes nothing. It skips a snapshot that
 // cannot be read, whose checksum is wrong, or whose meta.json differs from the copy at the start of its state file. Any

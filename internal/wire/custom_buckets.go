@@ -111,9 +111,6 @@ func hasCustomSchema(f *fields) bool {
 	return histogram.IsCustomBucketsSchema(schema)
 }
 
-// SeriesBytes returns series i as the body has it, with its tag and length. In 1.0 that is a request of its own.
-func (r *Request) SeriesBytes(i int) []byte { return r.raw[r.Series[i].head:r.Series[i].end] }
-
 // ClassicLabels writes the labels of the classic series of one histogram, in remote write 1.0. It encodes the labels
 // that they share only once.
 type ClassicLabels struct {
