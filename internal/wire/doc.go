@@ -12,16 +12,7 @@
 // something of it is rejected or dropped. It also cuts bodies that mix sources or exceed an entry. It copies unchanged parts of the old
 // body.
 //
-// # Files
-//
-//	fields.go               walk over the fields of a protobuf message
-//	request.go              Request: the results of a scan, and what can be asked of them
-//	scan.go                 scanner: reads a body into a Request; also labels.go, identity.go, histogram.go, exemplar.go, limits.go
-//	usual.go                the fast path: series in the encoding that all known senders write
-//	parts.go, writer.go     cutter and writer: write new bodies from scanned ones
-//	hash.go, drop_up_to.go  which series are the same, and which samples were delivered before
-//	sample.go               stale markers, `up` = 0, and the choice of single samples for fills
-//	custom_buckets.go       native histograms with custom buckets, and their classic series
+// scan.go reads a body into a Request, and usual.go is its fast path. parts.go and writer.go write new bodies.
 //
 // # Invariants
 //
