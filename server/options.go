@@ -2,7 +2,6 @@ package server
 
 import (
 	"cmp"
-	"context"
 	"reflect"
 	"slices"
 	"time"
@@ -109,26 +108,6 @@ func egressDestinations(c *config.Config) []egress.Destination {
 		list[i] = egress.Destination{RemoteWrite: c.RemoteWrite[i]}
 	}
 	return list
-}
-
-// ProbeDestination sends one sample with the timestamp at to a destination, for `highlander doctor`. See egress.Probe.
-func ProbeDestination(ctx context.Context, r *config.RemoteWrite, tenant string, at time.Time) (tooOld bool, err error) {
-	return egress.Probe(ctx, r, tenant, at)
-}
-
-// AskStreamDedup finds out whether a destination deduplicates by time of arrival. See egress.AskStreamDedup.
-func AskStreamDedup(ctx context.Context, r *config.RemoteWrite, tenant string) string {
-	return egress.AskStreamDedup(ctx, r, tenant)
-}
-
-// AskBuffer finds out whether a destination is another highlander. See egress.AskBuffer.
-func AskBuffer(ctx context.Context, r *config.RemoteWrite, tenant string) (egress.Buffer, error) {
-	return egress.AskBuffer(ctx, r, tenant)
-}
-
-// ProbeLate asks a destination whether it accepts a sample with the timestamp at behind a newer one. See egress.ProbeLate.
-func ProbeLate(ctx context.Context, r *config.RemoteWrite, tenant string, at time.Time) (egress.LateCheck, error) {
-	return egress.ProbeLate(ctx, r, tenant, at)
 }
 
 // applicableConfig returns the configuration after a reload: now, with those values of next that a running node can change. The other

@@ -10,7 +10,7 @@ import (
 	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/cmd/internal/doctor"
 	"github.com/highlander-io/highlander/config"
-	"github.com/highlander-io/highlander/server"
+	"github.com/highlander-io/highlander/egress"
 )
 
 // packagedConfig is where the packages put the configuration file.
@@ -38,7 +38,7 @@ func runDoctor(c *invocation) error {
 	}
 	in := doctor.Input{
 		Now: c.now(), Tenant: c.String("tenant"), WriteSamples: c.Bool("write-samples"),
-		Probe: server.ProbeDestination, ProbeLate: server.ProbeLate, AskBuffer: server.AskBuffer, AskStreamDedup: server.AskStreamDedup,
+		Probe: egress.Probe, ProbeLate: egress.ProbeLate, AskBuffer: egress.AskBuffer, AskStreamDedup: egress.AskStreamDedup,
 	}
 	in.NoNode = c.nodeClient().status(&in.Status)
 	var err error
