@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -105,18 +106,14 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 // send passes the body of r to the client, which checks the lease immediately before it sends.
 //
 // A session that began before the destination's first response has planned custom buckets of remote write 1.0 as they
-// are. VictoriaMetrics would confirm and misread them, so an empty request first finds out who responds.
+// are. VictoriaMetrics would confirm and misread them, so it is first found out who responds.
 func (s *Sender) send(r *payload.Request, out client.Request) (client.Answer, error) {
 	if s.knewProduct || !s.Filter.MayBeMisread(r) {
 		return s.Client.Send(s.inFlight, out), nil
 	}
 	if !s.Repeats.HasResponded() {
-		empty := out
-		empty.Body, empty.Samples = wire.Compress(nil, nil), 0
-		switch a := s.Client.Send(s.inFlight, empty); {
-		case !verdict.IsFailure(a) || a.IsVictoriaMetrics:
-			s.Repeats.RecordResponse(a)
-		case a.Status != http.StatusInternalServerError: // a 500 may be about the empty body
+		a, isFailing := s.askWhoResponds(r, out)
+		if isFailing {
 			return a, nil
 		}
 	}
@@ -124,6 +121,34 @@ func (s *Sender) send(r *payload.Request, out client.Request) (client.Answer, er
 		return client.Answer{}, ErrPlanAgain
 	}
 	return s.Client.Send(s.inFlight, out), nil
+}
+
+// askWhoResponds sends an empty request in the place of r. A 500 may be about the empty body, or come from a proxy
+// whose storage returns at any moment. A float sample of r, which no storage misreads, then tells these apart.
+func (s *Sender) askWhoResponds(r *payload.Request, out client.Request) (a client.Answer, isFailing bool) {
+	out.Body, out.Samples = wire.Compress(nil, nil), 0
+	a = s.Client.Send(s.inFlight, out)
+	if a.Status == http.StatusInternalServerError && !a.IsVictoriaMetrics {
+		if out.Body, out.Samples = firstFloatOf(r), 1; out.Body == nil {
+			return a, false
+		}
+		a = s.Client.Send(s.inFlight, out)
+	}
+	if verdict.IsFailure(a) && !a.IsVictoriaMetrics {
+		return a, true
+	}
+	s.Repeats.RecordResponse(a)
+	return a, false
+}
+
+// firstFloatOf returns a body with the oldest sample of the first float series of r, or nil if there is none.
+func firstFloatOf(r *payload.Request) []byte {
+	for c := range r.Decode() {
+		if i := slices.IndexFunc(c.Series, payload.Series.IsFloat); i >= 0 {
+			return c.Single(c.Series[i], c.Series[i].Oldest).Pieces[0].Body
+		}
+	}
+	return nil
 }
 
 // wantsZstd reports whether zstd is worth its CPU time, and the destination supports it. The remote-write specification
