@@ -40,6 +40,9 @@ type Repeats struct {
 	streamDedupFlag   string
 	askAgain          time.Time // when to ask for the product again
 	tenants           map[string]*tenantRepeats
+	// ownAfter is the end of the log at the first delivery. Earlier entries may have gone to another account, or through
+	// other relabelling rules, so they supply no probe.
+	ownAfter uint64
 }
 
 // tenantRepeats is what one tenant has shown: limits such as the out-of-order window may be set for each.
@@ -236,9 +239,13 @@ func (r *Repeats) RecordDelivered(request *payload.Request, scout *Scout, a clie
 // RepeatFromLog returns a wanted probe, with its age, without waiting for the next scrape: an older sample of the
 // reference's series, from the delivered part of the log. That scrape would be sent with all its labels. The newer
 // sample has just been delivered, so the result also holds for a storage that has lost its data in the outage.
+// The repeat stays wanted until RecordRepeat is called.
 func (r *Repeats) RepeatFromLog(ctx context.Context, tenant string, f *Finder) (*payload.Request, time.Duration) {
 	t := r.lockTenant(tenant)
-	series := &testSeries{reference: t.reference}
+	if r.ownAfter == 0 {
+		r.ownAfter = f.Log.State.Applied()
+	}
+	series, ownAfter := &testSeries{reference: t.reference}, r.ownAfter
 	isDue := r.mayLearn(t) && t.isWanted && t.maySearchLog && t.sample != nil
 	if isDue {
 		t.maySearchLog = false
@@ -248,15 +255,10 @@ func (r *Repeats) RepeatFromLog(ctx context.Context, tenant string, f *Finder) (
 		return nil, 0
 	}
 	cursor, _, _ := f.Lane.Position(f.Log.State)
-	if len(f.findOlder(ctx, []*testSeries{series}, cursor, lookBackEntries, series.at-lookBackAge.Milliseconds())) > 0 {
+	entries, from := min(cursor-min(ownAfter, cursor), lookBackEntries), series.at-lookBackAge.Milliseconds()
+	if notFound := f.findOlder(ctx, []*testSeries{series}, cursor, entries, from); len(notFound) > 0 {
 		return nil, 0
 	}
-	t = r.lockTenant(tenant)
-	defer r.mu.Unlock()
-	if !t.isWanted || t.dueAt != math.MinInt64 { // another request has got its probe meanwhile, or a scout waits for one
-		return nil, 0
-	}
-	t.isWanted = false
 	return series.repeat(), time.Duration(series.newest-series.at) * time.Millisecond
 }
 
@@ -265,6 +267,7 @@ func (r *Repeats) RepeatFromLog(ctx context.Context, tenant string, f *Finder) (
 func (r *Repeats) RecordRepeat(tenant string, age time.Duration, a client.Answer) {
 	t := r.lockTenant(tenant)
 	defer r.mu.Unlock()
+	t.isWanted = t.isWanted && t.dueAt != math.MinInt64 // only a scout needs a repeat of its own
 	switch {
 	case isAccepted(a):
 		t.accepted = max(t.accepted, age)

@@ -119,11 +119,15 @@ func (s *Sender) repeatIfDue(ctx context.Context, delivered *part, a client.Answ
 	}
 	s.Claim.RecordDelivered(delivered.request)
 	sample, age := s.Repeats.RecordDelivered(delivered.request, delivered.scout, a)
-	if sample == nil {
+	isFromLog := sample == nil
+	if isFromLog {
 		sample, age = s.Repeats.RepeatFromLog(ctx, delivered.request.Tenant, s.Finder)
 	}
 	for n := 1; sample != nil && err == nil; n++ {
 		a, err = s.try(ctx, sample)
+		if err == nil && isFromLog && a.Reason == client.TooOld { // the backlog is newer, and may be within the window
+			return nil
+		}
 		if err == nil && s.hasLeftWindow(ctx, sample, a) { // that says nothing about repeats
 			return nil
 		}
