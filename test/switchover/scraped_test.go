@@ -161,7 +161,8 @@ func (c *comparison) checkSeries(name string, all series, newest int64, servers 
 			c.checkGap(name, last, w, before, before, at)
 		case last != nil:
 			if at-before <= guard.Milliseconds() {
-				c.addError("SWO-4: %s: %s goes on at %d, within the guard above %d", name, w.server, at, before)
+				c.addError("SWO-4: %s: %s goes on at %d = %v, within the guard above %d = %v",
+					name, w.server, at, all.values[at], before, all.values[before])
 			}
 			c.checkGap(name, last, w, before, c.standsUntil(last, before), at)
 			if showsServers {
