@@ -360,7 +360,7 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 		return next.isBehind && isOpen && !p.Pace.IsQuick()
 	}
 	if isLearning() {
-		p.Repeats.Want(first.Group.Tenant)
+		p.Repeats.Want(first.Group.Tenant, p.Lane)
 	}
 	if next.isBehind {
 		err = p.waitUntil(ctx, func(bytes int) bool {

@@ -191,7 +191,7 @@ func (p *planner) partOf(next *stretch, b *backlog.Batch) *groupPart {
 				part.span = span
 			}
 			if isOpen {
-				p.Repeats.Want(b.Group.Tenant)
+				p.Repeats.Want(b.Group.Tenant, p.Lane)
 			}
 		}
 		next.groups[b.Group] = part

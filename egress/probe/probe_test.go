@@ -112,7 +112,7 @@ func TestRepeatsAreLearnedForEachTenantFromADeliveredSample(t *testing.T) {
 		log := fixture.NewLog(t)
 		repeats := &probe.Repeats{}
 		begin := time.Now().Add(-time.Hour)
-		repeats.Want("t")
+		repeats.Want("t", backlog.CommonLane("lts"))
 		repeat, _ := repeats.RecordDelivered(log.Write(group, begin, "a"), nil, client.Answer{})
 		expect.Equal(t, "a repeat without a successor", repeat != nil, false)
 		repeat, age := repeats.RecordDelivered(log.Write(group, begin.Add(time.Minute), "a"), nil, client.Answer{})

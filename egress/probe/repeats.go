@@ -176,13 +176,14 @@ func (r *Repeats) RecordNoScout(tenant string) {
 }
 
 // Want asks for a test of whether the destination accepts a tenant's repeats. RecordDelivered returns the probe as soon
-// as two samples of one series have been delivered.
-func (r *Repeats) Want(tenant string) {
+// as two samples of one series have been delivered. Only the common lane may get one from the log: whatever fails the
+// old samples of another lane would then stop live samples too.
+func (r *Repeats) Want(tenant string, by backlog.Lane) {
 	t := r.lockTenant(tenant)
 	defer r.mu.Unlock()
 	if !t.isWanted {
 		t.sample = nil
-		t.maySearchLog = true
+		t.maySearchLog = by.IsCommon()
 	}
 	t.isWanted = true
 	t.dueAt = math.MinInt64
