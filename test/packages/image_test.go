@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -28,8 +29,17 @@ func newPodman(t testing.TB) *podman {
 	expect.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	p := &podman{t: t, args: []string{"--root", filepath.Join(dir, "root"), "--runroot", filepath.Join(dir, "run"), "--runtime", "runc"}}
-	t.Cleanup(func() { p.run("system", "reset", "--force") })
+	t.Cleanup(p.reset)
 	return p
+}
+
+// reset removes all containers and images. It can fail at first, because podman cleans up after a stopped container in the background,
+// in a directory that the reset removes.
+func (p *podman) reset() {
+	expect.Eventually(p.t, "a reset of podman", func() error {
+		out, err := exec.Command(harness.Debian(p.t, "podman", "podman"), p.arguments("system", "reset", "--force")...).CombinedOutput()
+		return expect.ErrorUnless(err == nil, "%v: %s", err, out)
+	})
 }
 
 func (p *podman) loadImage() *podman {
