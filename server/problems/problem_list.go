@@ -48,6 +48,7 @@ func idOf(p *api.Problem) problemID { return problemID{p.Kind, p.Subject, p.Effe
 type knownProblem struct {
 	api.Problem
 	last       time.Time // when the problem was last found
+	isAbsent   bool      // the latest list of a leader lacks the problem
 	began      bool      // the problem has lasted for loggedAfter
 	logged     bool      // this node or an earlier leader has logged the problem
 	loggedHere bool      // this node has; a new leader logs a problem again once it has found it itself
@@ -58,10 +59,26 @@ type knownProblem struct {
 // Shown returns the problems, critical ones first, then by age.
 func (p *List) Shown() []api.Problem { return p.shown.Load() }
 
-// Update replaces the list with the problems that were found. A known problem keeps the time at which it began. If the
-// texts exceed problemBytesMax, the last problems of kinds that have many are omitted. logged is true if the leader has
-// already logged these problems.
+// Update replaces the list with the problems that the leader has found. logged is true if it has already logged them.
 func (p *List) Update(found []api.Problem, now time.Time, logged bool) {
+	for _, k := range p.known {
+		k.isAbsent = true
+	}
+	p.show(found, now, logged)
+}
+
+// UpdateWithoutLeader replaces the list with the problems that this node has found while there is no leader. Nobody can
+// check the cluster's problems then, so no known problem counts as resolved.
+func (p *List) UpdateWithoutLeader(found []api.Problem, now time.Time) {
+	p.show(found, now, false)
+	for _, k := range p.known {
+		k.last = now
+	}
+}
+
+// show replaces the list. A known problem keeps the time at which it began. If the texts exceed problemBytesMax, the
+// last problems of kinds that have many are omitted.
+func (p *List) show(found []api.Problem, now time.Time, logged bool) {
 	list := append([]api.Problem{}, found...)
 	for i := range list {
 		f := &list[i]
@@ -89,17 +106,9 @@ func (p *List) Update(found []api.Problem, now time.Time, logged bool) {
 			k = new(knownProblem)
 			p.known[idOf(&f)] = k
 		}
-		k.Problem, k.last, k.logged = f, now, k.logged || logged
+		k.Problem, k.last, k.isAbsent, k.logged = f, now, false, k.logged || logged
 	}
 	p.shown.Store(list)
-}
-
-// KeepAllOpen keeps every known problem from counting as resolved. A node calls it while there is no leader, because
-// nobody can check the cluster's problems then.
-func (p *List) KeepAllOpen(now time.Time) {
-	for _, k := range p.known {
-		k.last = now
-	}
 }
 
 // LogChanges adds an event to the history for each problem that has begun or ended. It logs only the problems for which
@@ -186,5 +195,5 @@ func (p *List) WithInherited(found []api.Problem, now time.Time) []api.Problem {
 
 // isUnconfirmed reports whether a problem is in the list only because an earlier leader has found it.
 func (k *knownProblem) isUnconfirmed(now time.Time) bool {
-	return now.Sub(k.inherited).Abs() < k.Traits().FoundAfter
+	return !k.isAbsent && now.Sub(k.inherited).Abs() < k.Traits().FoundAfter
 }

@@ -108,8 +108,7 @@ func TestProblemsSurviveTheLeader(t *testing.T) {
 		follower.write(after(i), IsNoMajority)
 	}
 	for i := range 60 { // no leader for a minute
-		follower.Update([]api.Problem{{Kind: api.KindNoMajority, Severity: api.Critical, Subject: "n2"}}, after(5+i), false)
-		follower.KeepAllOpen(after(5 + i))
+		follower.UpdateWithoutLeader([]api.Problem{{Kind: api.KindNoMajority, Severity: api.Critical, Subject: "n2"}}, after(5+i))
 		follower.write(after(5+i), IsNoMajority)
 		follower.since(t, after(5))
 	}
@@ -184,6 +183,26 @@ func TestNewLeaderResolvesNoProblemThatItCannotHaveFoundYet(t *testing.T) {
 	lead(200, lacksUp("lasting"))
 	m.since(t, after(0))
 	m.logged(t, "resolved after 2m10s: fixed")
+}
+
+// A problem stays known for some seconds after its end. An election in that time must not bring it back.
+func TestNewLeaderInheritsNoProblemThatHasEnded(t *testing.T) {
+	ended, lasting := api.Problem{Kind: "source_behind", Subject: "ended"}, api.Problem{Kind: "source_behind", Subject: "lasting"}
+	for _, secondsWithoutLeader := range []int{0, 30} {
+		m := newLoggedList()
+		m.Update([]api.Problem{ended, lasting}, after(0), true)
+		m.Update([]api.Problem{lasting}, after(1), true)
+		for i := range secondsWithoutLeader {
+			m.UpdateWithoutLeader(nil, after(2+i))
+			m.write(after(2+i), IsNoMajority)
+		}
+		now := after(2 + secondsWithoutLeader)
+		m.Inherit(now)
+		m.Update(m.WithInherited(nil, now), now, false)
+		if shown := m.Shown(); len(shown) != 1 || shown[0].Subject != "lasting" {
+			t.Errorf("after %d s without a leader: %+v", secondsWithoutLeader, shown)
+		}
+	}
 }
 
 func TestProblemBeginsAnewWhenItsEffectChanges(t *testing.T) {

@@ -112,8 +112,7 @@ func (f *Finder) Update() {
 		p.Update(p.WithInherited(l.FindAsLeader(own), now), now, false)
 		logs = func(api.Problem) bool { return true }
 	case !known || leader.UUID == f.deps.Identity().UUID || leader.IsWitness() || l.IsLogBlocked():
-		p.Update(l.FindWithoutLeader(own), now, false)
-		p.KeepAllOpen(now)
+		p.UpdateWithoutLeader(l.FindWithoutLeader(own), now)
 	default:
 		list := f.reporter.view.Load().problems
 		if list == nil {

@@ -86,6 +86,7 @@ func TestHealthyPairHasNoProblemAfterAChangeOfLeader(t *testing.T) {
 	r.CommandUntilDone("source", "promote", "g", "a")
 	r.WaitCurrent("g", "a")
 	r.Source("b").Start().WaitStandby(20)
+	waitProblem(r, "source_behind", false) // b really was behind while it was current
 
 	for range 3 {
 		leader := r.Followers()[0]
