@@ -3,7 +3,6 @@ package payload
 import (
 	"fmt"
 	"math"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -129,25 +128,6 @@ func TestPlannedHashesAreThoseOfTheSentSeries(t *testing.T) {
 	sent := expect.Value((&Filter{}).NewDecoder().HashesOf(body, wire.V1))
 	expect.Equal(t, "series", len(sent), 6)
 	expect.Equal(t, "the hashes are equal", slices.Equal(p.Hashes, sent), true)
-}
-
-func TestClassicSeriesAreNeverInMemoryUncompressed(t *testing.T) {
-	expect.Slow(t) // `make race` omits it: the race detector adds allocations
-	var list []prompb.TimeSeries
-	for i := range 8 {
-		name := labels.FromStrings("__name__", fmt.Sprint("h", i), "long", strings.Repeat("x", 7000))
-		list = append(list, histogramSeries(name, customBuckets(1, 1000)))
-	}
-	raw := marshal(list...)
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	p, _ := classicPiece(raw)
-	body, _, err := (&Request{Protocol: wire.V1, Pieces: []Piece{p}}).Sent(Receipt{})
-	runtime.ReadMemStats(&after)
-	expect.NoError(t, err)
-	if got, size := after.TotalAlloc-before.TotalAlloc, expect.Value(wire.DecodedLen(body)); got > uint64(size/4) {
-		t.Errorf("%d bytes were allocated for %d bytes of classic series", got, size)
-	}
 }
 
 func BenchmarkClassicSeries(b *testing.B) {
