@@ -56,7 +56,7 @@ const (
 	// A batch that has waited for outageAge follows an outage, so that its series have further samples in the log.
 	outageAge = 15 * time.Second
 	// Delivery has stalled if no task has ended for stallMin, and for stallFactor times the slowest recent request.
-	stallMin, stallFactor = 2 * time.Second, 4
+	stallMin, stallFactor = 2 * time.Second, 2
 	// From this average size on, sending each batch in its own request is cheaper than decoding and joining them.
 	unreadBytesMin = 32 << 10
 	checkInterval  = 250 * time.Millisecond
@@ -353,7 +353,7 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 	following, hasWaited := limit-first.Index, age.Abs() > behindTime
 	next.isBehind = following > 16*behindEntries || hasWaited && following > behindEntries || p.fullInRow > 0 && following > 2
 	next.isBehind = next.isBehind || p.isEarly(int(p.unfinished.Load()))
-	isOnlyOutage := !next.isBehind && p.isInOutage(age, following) && p.mayLeaveInLog(first.Group)
+	isOnlyOutage := !next.isBehind && p.isInOutage(ctx, first.Group, age, following) && p.mayLeaveInLog(first.Group)
 	next.isBehind = next.isBehind || isOnlyOutage
 	isLearning := func() bool {
 		_, isOpen := p.Repeats.Span(first.Group.Tenant)
@@ -386,10 +386,12 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 }
 
 // isInOutage reports whether a batch belongs to the backlog of an outage, even one that is too short to fill many
-// entries.
-func (p *planner) isInOutage(age time.Duration, following uint64) bool {
+// entries. It waits for the outcome of a stall. That may be only a slow response, which must not cause a test of
+// repeats, because a storage without a window counts that test as a refused sample.
+func (p *planner) isInOutage(ctx context.Context, id fsm.GroupID, age time.Duration, following uint64) bool {
+	err := p.waitUntil(ctx, func(int) bool { return !p.isStalled() || p.Health.IsFailing() || !p.mayLeaveInLog(id) })
 	isFailing := p.Health.IsFailing() && p.unfinished.Load() > unreadBytesMin
-	return isFailing || p.isStalled() || age > outageAge && following > 2
+	return err == nil && (isFailing || age > outageAge && following > 2)
 }
 
 // mayLeaveInLog reports whether a group's backlog may stay in the log during a short outage, because what is planned is
