@@ -42,13 +42,13 @@ STAMP    := github.com/prometheus/common/version
 LDFLAGS  = -s -w -X $(STAMP).Version=$(NUMBER) -X $(STAMP).Revision=$(REVISION) -X $(STAMP).Branch=$(BRANCH) -X $(STAMP).BuildDate=$(DATE)
 BUILD    = CGO_ENABLED=0 go build -trimpath $(NO_VCS) -ldflags '$(LDFLAGS)'
 
-GOLANGCI    := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+GOLANGCI    := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.16.0
 LINT_SINCE  := cb4a8d1
 GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 VULNDB      ?= https://vuln.go.dev
-NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.3
+NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.2
 CYCLONEDX   := github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
-HELM        := helm.sh/helm/v4/cmd/helm@v4.3.2
+HELM        := helm.sh/helm/v4/cmd/helm@v4.3.3
 CONTAINERS  ?= podman
 DIST        ?= dist
 IMAGE       ?= $(if $(REGISTRY),$(REGISTRY)/)highlander

@@ -51,7 +51,7 @@ jobs:
           "test-realtime", "race-full", "vulnerabilities", "sim SEEDS=2000 ORDINARY=1 BY_RATE=1", "mutations"]') }}
     # The tests run as root on Debian: they install its packages, and make network namespaces and loop devices.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --volume /dev:/dev
     env:
       CI: "true"

@@ -111,9 +111,9 @@ func convertedByPrometheus(t *testing.T, s *prompb.TimeSeries) (samples []string
 		switch {
 		case !histogram.IsCustomBucketsSchema(h.Schema):
 		case h.IsFloatHistogram():
-			expect.NoError(t, histogram.ConvertNHCBToClassic(h.ToFloatHistogram(), name, builder, add))
+			expect.NoError(t, histogram.ConvertNHCBToClassic(h.ToFloatHistogram(), name, builder, "", nil, add))
 		default:
-			expect.NoError(t, histogram.ConvertNHCBToClassic(h.ToIntHistogram(), name, builder, add))
+			expect.NoError(t, histogram.ConvertNHCBToClassic(h.ToIntHistogram(), name, builder, "", nil, add))
 		}
 	}
 	return samples
