@@ -9,8 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/cluster/transport"
@@ -77,7 +77,7 @@ func (b *bootstrap) startOrJoin(ctx context.Context, own Identity) (reason strin
 	}
 	if len(addresses) == 0 {
 		b.node.logger.Info("creating a new single-node cluster", "name", own.Name)
-		return "", b.startCluster(uuid.NewString(), true, []transport.Peer{b.node.port.Self()})
+		return "", b.startCluster(uuid.NewV4().String(), true, []transport.Peer{b.node.port.Self()})
 	}
 	answers := askForReports(ctx, b.node.port.Dialer, addresses)
 	answerForItself(answers, b.node.poller.makeReport())
@@ -241,7 +241,7 @@ func listDistinctNodes(answers []answer) (nodes []transport.Peer, reason string)
 func (b *bootstrap) collectPromises(ctx context.Context, own Identity, nodes []transport.Peer, answers []answer) (reason string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	request := promiseRequest{Cluster: uuid.NewString(), Set: *b.resolved.Load()}
+	request := promiseRequest{Cluster: uuid.NewV4().String(), Set: *b.resolved.Load()}
 	for _, a := range answers {
 		if a.report.UUID == own.UUID {
 			continue

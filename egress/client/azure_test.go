@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/prometheus/common/config"
 	"github.com/prometheus/prometheus/storage/remote/azuread"
 
@@ -26,7 +26,7 @@ func managedIdentity(t *testing.T, url string, endpoint http.HandlerFunc) client
 	o := client.Options{URL: url}
 	o.HTTP = config.HTTPClientConfig{FollowRedirects: true}
 	o.AzureAD = &azuread.AzureADConfig{
-		Cloud: azuread.AzurePublic, ManagedIdentity: &azuread.ManagedIdentityConfig{ClientID: uuid.NewString()},
+		Cloud: azuread.AzurePublic, ManagedIdentity: &azuread.ManagedIdentityConfig{ClientID: uuid.NewV4().String()},
 	}
 	return o
 }

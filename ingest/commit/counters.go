@@ -8,8 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/highlander-io/highlander/fsm"
@@ -78,7 +78,7 @@ type epochOfGroup struct {
 // NewCounters returns the counters of one leadership.
 func NewCounters(d CounterDeps) *Counters {
 	return &Counters{
-		deps: d, origin: uuid.NewString(), sources: make(map[standby.Source]*sourceCounts),
+		deps: d, origin: uuid.NewV4().String(), sources: make(map[standby.Source]*sourceCounts),
 		switchovers: make(map[epochOfGroup]fsm.SwitchoverCounters),
 		standbys:    make(map[fsm.GroupID]standbyCounts), buffered: d.Pending,
 		uncommitted: make(map[fsm.RequestID]struct{}), committing: make(chan struct{}, 1),
