@@ -66,7 +66,7 @@ func newSender(t testing.TB, protocol remoteapi.WriteMessageType, external label
 	dir := t.TempDir()
 	db := openDB(t, dir)
 	begun := &startedQueues{Handler: slog.DiscardHandler}
-	queue := remote.NewWriteStorage(slog.New(begun), prometheus.NewRegistry(), dir, 10*time.Second, nil, false)
+	queue := remote.NewWriteStorage(slog.New(begun), prometheus.NewRegistry(), dir, 10*time.Second, nil, false, false, false)
 	db.SetWriteNotified(queue)
 	cfg := &config.Config{GlobalConfig: config.DefaultGlobalConfig}
 	cfg.GlobalConfig.ExternalLabels = external

@@ -128,7 +128,7 @@ func withClassicBuckets(t *testing.T, s *sender) databaseContent {
 				sent[entryKey(name.String(), at)] = "float " + formatBits(v)
 				return nil
 			}
-			expect.NoError(t, histogram.ConvertNHCBToClassic(h, set.At().Labels(), labels.NewBuilder(labels.New()), add))
+			expect.NoError(t, histogram.ConvertNHCBToClassic(h, set.At().Labels(), labels.NewBuilder(labels.New()), "", nil, add))
 		}
 	}
 	return sent
