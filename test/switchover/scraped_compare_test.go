@@ -2,9 +2,11 @@ package switchover
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/history"
@@ -110,4 +112,19 @@ func TestScrapesInTheSameMillisecondDoNotMoveTheGap(t *testing.T) {
 	a, b := scrapesOf(1, 0.01, 1000, 2000, 3000), scrapesOf(2, 0.02, 1000, 2000, 3004)
 	c := comparison{}.of(switchedAt(a, b, 1000, 2000), []database{a, b})
 	expect.Equal(t, "gaps and errors", fmt.Sprint(c.gaps, c.wrong), "[1000] []")
+}
+
+func TestOnlyAFailedScrapeMayFollowAFillWithinTheGuard(t *testing.T) {
+	for _, tt := range []struct {
+		value   float64
+		slack   time.Duration
+		isWrong bool
+	}{{math.NaN(), interval / 2, false}, {2, interval / 2, true}, {math.NaN(), 0, true}} {
+		received := []history.Sample{{Series: "counter", Time: 1000, Value: 1}, {Series: "counter", Time: 1300, Value: tt.value}}
+		a, b := database{server: "a", series: map[string]series{}}, database{server: "b", series: map[string]series{}}
+		a.add(received[0])
+		b.add(received[1])
+		c := comparison{slack: tt.slack}.of(received, []database{a, b})
+		expect.Equal(t, fmt.Sprint("errors for ", tt, ": ", c.wrong), len(c.wrong) > 0, tt.isWrong)
+	}
 }
