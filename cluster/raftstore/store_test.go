@@ -463,15 +463,17 @@ func TestLargeBacklogFreesDeliveredEntries(t *testing.T) {
 
 // On a full XFS, only the deleted entries make room for renaming a snapshot.
 func TestLogIsDeletedAlthoughAnOldSnapshotCannotBeRemoved(t *testing.T) {
-	r := newRig(t, logged(1, 100, 1), saved(20, 1))
+	r := newRig(t, logged(1, 100, 1), saved(58, 1))
 	obstacle := r.snapshotPath(r.lastSaved + raftstore.TemporarySuffix)
-	expect.NoError(t, saved(60, 1)(r), os.WriteFile(obstacle, nil, 0o600))
+	expect.NoError(t, saved(59, 1)(r), saved(60, 1)(r), os.WriteFile(obstacle, nil, 0o600))
 	r.floor = 61
-	expect.Error(t, r.Reclaim(), syscall.ENOTDIR)
+	expect.Error(t, r.Reclaim(), syscall.ENOTDIR, "")
 	expect.Equal(t, "log", r.log.extent(), [2]uint64{60, 100})
+	expect.Error(t, r.GetLog(58, &raft.Log{}), raft.ErrLogNotFound, "") // else a follower at 58 would get a no-op as entry 59
 
 	expect.NoError(t, r.reopen()) // it also removes the obstacle
-	r.floor = 30
+	r.NoteRestored()
+	r.floor = 59
 	expect.Equal(t, "snapshots that would be sent, although the log does not continue them", len(expect.Value(r.List())), 0)
 	r.floor = 61
 	expect.NoError(t, r.Reclaim())
