@@ -17,6 +17,7 @@
 //	SWO-2 once     no timestamp of a series arrives with two values; a sample arrives twice only after an election
 //	SWO-3 order    the samples of a series arrive with growing timestamps; a repeated sample does not count
 //	SWO-4 counter  no counter decreases; at a switchover, the new server's first sample is later than the old one's last by the guard
+//	               (with fills, a failed scrape is exempt)
 //	SWO-5 refused  the receiver has refused no sample, and has as many samples as the fake storage
 //	SWO-6 status   the status shows each switchover once, with its largest gap
 //

@@ -161,8 +161,8 @@ func (c *comparison) checkSeries(name string, all series, newest int64, servers 
 			c.checkGap(name, last, w, before, before, at)
 		case last != nil:
 			// A fill keeps its distance only from good scrapes. The failed one that it replaces is stored too if the standby fails next.
-			followsFill := c.slack > 0 && w.isFailure(name, at)
-			if at-before <= guard.Milliseconds() && !followsFill {
+			mayFollowFill := c.slack > 0 && w.isFailure(name, at)
+			if at-before <= guard.Milliseconds() && !mayFollowFill {
 				c.addError("SWO-4: %s: %s goes on at %d = %v, within the guard above %d = %v",
 					name, w.server, at, all.values[at], before, all.values[before])
 			}
