@@ -212,17 +212,6 @@ func (r *receiver) destination(protocol remoteapi.WriteMessageType) harness.Map 
 // databaseContent has an entry for each sample and exemplar of a TSDB, as text. The key is the series and the time.
 type databaseContent map[string]string
 
-// removeExemplars removes the exemplars, and returns how many there were.
-func (c databaseContent) removeExemplars() (n int) {
-	for entry := range c {
-		if strings.HasPrefix(entry, "exemplar ") {
-			delete(c, entry)
-			n++
-		}
-	}
-	return n
-}
-
 func readDatabase(t testing.TB, db *tsdb.DB) databaseContent {
 	t.Helper()
 	out := databaseContent{}

@@ -25,23 +25,15 @@ const (
 	v2 = remoteapi.WriteV2MessageType
 )
 
-// waitEqualContent waits until the receiver's database equals the wanted one, which must have the given number of entries. If exemplars is
-// not 0, the receiver must have so many exemplars in addition. Prometheus sends exemplars by 2.0 in series of their own, and its receiver
-// refuses those. highlander joins them to the samples.
-func waitEqualContent(t *testing.T, entries int, want func() databaseContent, exemplars int, r *receiver) {
+// waitEqualContent waits until the receiver's database equals the wanted one, which must have the given number of entries.
+func waitEqualContent(t *testing.T, entries int, want func() databaseContent, r *receiver) {
 	t.Helper()
 	expect.Eventually(t, "equal databases", func() error {
 		want := want()
 		if len(want) != entries {
 			return fmt.Errorf("%d entries to compare with, want %d", len(want), entries)
 		}
-		got := readDatabase(t, r.db)
-		if exemplars > 0 {
-			if n := got.removeExemplars(); n != exemplars {
-				return fmt.Errorf("%d exemplars, want %d", n, exemplars)
-			}
-		}
-		if diff := differences(want, got); diff != "" {
+		if diff := differences(want, readDatabase(t, r.db)); diff != "" {
 			return errors.New(diff)
 		}
 		return nil
@@ -80,9 +72,7 @@ func TestReceiverGetsWhatTheSenderHas(t *testing.T) {
 			if tt.byLabels {
 				external, address = labels.FromStrings("__replica__", "a", "cluster", "prod"), n.WriteURL()
 			}
-			// Two kinds of data do not arrive, 400 entries each: Prometheus does not send custom buckets by 1.0, and its receiver does not
-			// take exemplars by 2.0.
-			entries, exemplars := 5000, 0
+			entries := 5000 // Prometheus does not send the 400 histograms with custom buckets by 1.0
 			var s *sender
 			var want func() databaseContent
 			if tt.converted {
@@ -94,11 +84,11 @@ func TestReceiverGetsWhatTheSenderHas(t *testing.T) {
 				s = newSender(t, tt.in, external, address, direct.url())
 				want = func() databaseContent { return readDatabase(t, direct.db).withoutText(`__replica__="a", `) }
 				if tt.out == v2 {
-					exemplars = 400
+					entries += 400
 				}
 			}
 			s.appendSamples(t, time.Now().Add(time.Second), 0, 200)
-			waitEqualContent(t, entries, want, exemplars, r)
+			waitEqualContent(t, entries, want, r)
 			if got := len(r.requestsOf20()) > 0; got != tt.requestsOf20 {
 				t.Errorf("the receiver got requests of 2.0: %v, want %v", got, tt.requestsOf20)
 			}
@@ -141,7 +131,7 @@ func TestSenderOfVersion1ReachesAReceiverOfOnlyVersion2(t *testing.T) {
 	address := c.Nodes[0].WriteURL() + "?highlander_group=g&highlander_source=a"
 	s := newSender(t, v1, labels.EmptyLabels(), address, direct.url())
 	s.appendSamples(t, time.Now().Add(time.Second), 0, 200)
-	waitEqualContent(t, 5000, func() databaseContent { return readDatabase(t, direct.db) }, 0, r)
+	waitEqualContent(t, 5000, func() databaseContent { return readDatabase(t, direct.db) }, r)
 }
 
 // checkMetadataArrived requires that the type, help and unit of the counters arrived with their series.
@@ -175,7 +165,7 @@ func TestLeaderDeathLeavesTSDBComplete(t *testing.T) {
 	c.Leader()
 	s.appendSamples(t, base, 400, 200)
 	leader.Start().WaitReady()
-	waitEqualContent(t, 15000, func() databaseContent { return readDatabase(t, direct.db) }, 1200, r)
+	waitEqualContent(t, 16200, func() databaseContent { return readDatabase(t, direct.db) }, r)
 	c.WaitDrained("lts")
 	c.WaitCounters()
 	d := c.Destination("lts")

@@ -68,8 +68,8 @@ func TestOpenShiftCanChooseTheIDs(t *testing.T) {
 
 func TestWrongValuesAreRefused(t *testing.T) {
 	for values, want := range map[string]string{
-		`config: ""`:                                  "--set-file config=",
-		`image: {repository: ""}`:                     "how to build",
+		`config: ""`:              "--set-file config=",
+		`image: {repository: ""}`: "how to build",
 		`config: "web: {listen_address: ':9000'}"`:    "expected port 6745",
 		`podLabels: {app.kubernetes.io/name: other}`:  "podLabels",
 		`podLabels: {version: 2}`:                     "podLabels",
