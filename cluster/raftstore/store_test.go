@@ -468,14 +468,24 @@ func TestLogIsDeletedAlthoughAnOldSnapshotCannotBeRemoved(t *testing.T) {
 	expect.NoError(t, saved(59, 1)(r), saved(60, 1)(r), os.WriteFile(obstacle, nil, 0o600))
 	r.floor = 61
 	expect.Error(t, r.Reclaim(), syscall.ENOTDIR, "")
-	expect.Equal(t, "log", r.log.extent(), [2]uint64{60, 100})
+	expect.Equal(t, "log", r.log.extent(), [2]uint64{58, 100})
+	for index := uint64(58); index <= 60; index++ { // Raft may have read the entry before it just ahead of the deletion
+		var entry raft.Log
+		expect.NoError(t, r.GetLog(index, &entry))
+		expect.Equal(t, fmt.Sprint("type of entry ", index), entry.Type, raft.LogCommand)
+	}
+
+	expect.NoError(t, saved(70, 1)(r), os.WriteFile(obstacle, nil, 0o600))
+	r.floor = 71
+	expect.Error(t, r.Reclaim(), syscall.ENOTDIR, "")
+	expect.Equal(t, "log", r.log.extent(), [2]uint64{70, 100})
 	expect.Error(t, r.GetLog(58, &raft.Log{}), raft.ErrLogNotFound, "") // else a follower at 58 would get a no-op as entry 59
 
 	expect.NoError(t, r.reopen()) // it also removes the obstacle
 	r.NoteRestored()
 	r.floor = 59
 	expect.Equal(t, "snapshots that would be sent, although the log does not continue them", len(expect.Value(r.List())), 0)
-	r.floor = 61
+	r.floor = 71
 	expect.NoError(t, r.Reclaim())
-	expect.Equal(t, "snapshots", fmt.Sprint(r.snapshotsOnDisk()), "[60]")
+	expect.Equal(t, "snapshots", fmt.Sprint(r.snapshotsOnDisk()), "[70]")
 }
