@@ -30,8 +30,8 @@
 // configuration during a rolling upgrade.
 //
 // A remote_write section of Prometheus works as it is; only several entries need names. Keys that cannot apply are
-// ignored, with one warning for all. Numbers that are too large are bounded, with a warning each. `google_iam` and `mode`
-// are errors, because the storage might accept nothing without them.
+// ignored, with one warning for all. Numbers that are too large are bounded, with a warning each. `google_iam` and a
+// stateless `mode` are errors, because the storage might accept nothing without them.
 //
 // Destinations of `--remote-write.url` come in addition to those of the file. If they replaced them, the others' backlogs would grow
 // because of a flag that was meant to add one.
