@@ -11,8 +11,8 @@ import (
 
 // The release with which all scenarios compare this build.
 const (
-	lastRelease       = "1.12.0"
-	lastReleaseCommit = harness.Release1120
+	lastRelease       = "1.13.0"
+	lastReleaseCommit = harness.Release1130
 )
 
 type pairSetup struct {

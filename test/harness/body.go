@@ -49,7 +49,8 @@ func NewPoint(labels ...string) Point {
 	return p
 }
 
-func (p Point) sample() history.Sample {
+// Sample returns the point as a storage records it.
+func (p Point) Sample() history.Sample {
 	return history.Sample{Series: seriesText(p.Labels), Time: p.Time, Value: p.Value}
 }
 
@@ -106,7 +107,7 @@ func decode(protocol int, body []byte) (samples []history.Sample, err error) {
 			return nil, fmt.Errorf("series %v has more than floats", ts.Labels)
 		}
 		for _, s := range ts.Samples {
-			samples = append(samples, Point{ts.Labels, s.Timestamp, s.Value}.sample())
+			samples = append(samples, Point{ts.Labels, s.Timestamp, s.Value}.Sample())
 		}
 	}
 	return samples, nil
@@ -129,7 +130,7 @@ func decodeV2(raw []byte) (samples []history.Sample, err error) {
 			return nil, fmt.Errorf("series %v has more than floats", labels)
 		}
 		for _, s := range ts.Samples {
-			samples = append(samples, Point{labels, s.Timestamp, s.Value}.sample())
+			samples = append(samples, Point{labels, s.Timestamp, s.Value}.Sample())
 		}
 	}
 	return samples, nil

@@ -87,7 +87,7 @@ func (r *Rig) Pair() (current, standby *Source) {
 func (r *Rig) Write(n *Node, group, source string, points ...Point) (status int, answer string) {
 	var samples []history.Sample
 	for _, p := range points {
-		samples = append(samples, p.sample())
+		samples = append(samples, p.Sample())
 	}
 	sent := r.Log.Send(source, samples)
 	expect.Eventually(r.T, "an answer but 503", func() (err error) {

@@ -26,7 +26,8 @@ type Reply struct {
 
 // Received is one request that the fake storage has received.
 type Received struct {
-	Protocol int // 1 or 2
+	Protocol int    // 1 or 2
+	Tenant   string // the header X-Scope-OrgID
 	Samples  []history.Sample
 }
 
@@ -178,7 +179,7 @@ func (l *Storage) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		panic(http.ErrAbortHandler) // the sender has gone
 	}
-	got := Received{Protocol: 1}
+	got := Received{Protocol: 1, Tenant: r.Header.Get("X-Scope-OrgID")}
 	if strings.Contains(r.Header.Get("Content-Type"), "io.prometheus.write.v2.Request") {
 		got.Protocol = 2
 	}

@@ -35,6 +35,9 @@ func main() {
 		if upgrade.HasWitnesses(commit) && isMissing(harness.FixturePath(upgrade.WithWitness(commit), ".tar.gz")) {
 			writeDirectoriesWithWitness(t, commit)
 		}
+		if upgrade.RemembersRules(commit) && isMissing(harness.FixturePath(upgrade.WithTeams(commit), ".tar.gz")) {
+			writeDirectoryWithTeams(t, commit)
+		}
 		if isMissing(harness.FixturePath(commit, ".names")) {
 			writeNames(t, commit)
 		}
@@ -87,9 +90,16 @@ func writeDirectoriesWithWitness(t *harness.Stage, commit string) {
 	archive(t, s.Node("n2"), upgrade.Lagging(commit))
 }
 
+func writeDirectoryWithTeams(t *harness.Stage, commit string) {
+	s := upgrade.NewTeamScenario(t)
+	n := s.Nodes[0]
+	n.Program = harness.ReleaseBinary(t, commit)
+	pack(t, n.Start().WaitReady(), upgrade.WithTeams(commit), s.MoveTeam())
+}
+
 // description is what a fixture's .json has.
 type description interface {
-	upgrade.Fixture | upgrade.GapFixture | upgrade.PathFixture
+	upgrade.Fixture | upgrade.GapFixture | upgrade.PathFixture | upgrade.TeamFixture
 }
 
 // pack stops a node, and writes its data directory and the description of that.
