@@ -106,9 +106,10 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 // send passes the body of r to the client, which checks the lease immediately before it sends.
 //
 // A session that began before the destination's first response has planned custom buckets of remote write 1.0 as they
-// are. VictoriaMetrics would confirm and misread them, so it is first found out who responds.
+// are. VictoriaMetrics would confirm and misread them, so it is first found out who responds. A destination without
+// the header X-Server-Hostname is asked by a handshake.
 func (s *Sender) send(r *payload.Request, out client.Request) (client.Answer, error) {
-	if s.knewProduct || !s.Filter.MayBeMisread(r) {
+	if s.knewHandshake || !s.Filter.MayBeMisread(r) {
 		return s.Client.Send(s.inFlight, out), nil
 	}
 	if !s.Repeats.HasResponded() {
@@ -117,10 +118,16 @@ func (s *Sender) send(r *payload.Request, out client.Request) (client.Answer, er
 			return a, nil
 		}
 	}
-	if s.Repeats.IsVictoriaMetrics() {
+	hasHeader := s.Repeats.IsVictoriaMetrics()
+	isSettled := hasHeader || s.Client.AskHandshake(s.inFlight, r.Tenant)
+	if hasHeader && !s.knewProduct || s.Client.ShookHands() {
 		return client.Answer{}, ErrPlanAgain
 	}
-	return s.Client.Send(s.inFlight, out), nil
+	a := s.Client.Send(s.inFlight, out)
+	if !isSettled && a.Outcome == client.Delivered {
+		s.Client.RecordDeliveredWithoutHandshake()
+	}
+	return a, nil
 }
 
 // askWhoResponds sends an empty request in the place of r. A 500 may be about the empty body, or come from a proxy

@@ -76,6 +76,8 @@ type Sender struct {
 	uncovered uncovered
 	// knewProduct is set if the destination had responded before the session began to plan.
 	knewProduct bool
+	// knewHandshake is set if the destination had by then answered the handshake of VictoriaMetrics.
+	knewHandshake bool
 
 	comparing      sync.Mutex    // held while a neighbour is tried
 	lastFarSearch  time.Time     // when a neighbour far ahead was last searched for
@@ -95,7 +97,7 @@ func New(ctx context.Context, d Deps) *Sender {
 	return &Sender{
 		Deps: d, inFlight: ctx, splits: rate.NewLimiter(splitsPerSecond, splitsBurst), proving: make(chan struct{}, 1),
 		provenUpTo: map[fsm.GroupID]uint64{}, scouting: map[string]chan struct{}{},
-		floors: map[fsm.GroupID]*ageFloor{}, knewProduct: d.Repeats.HasResponded(),
+		floors: map[fsm.GroupID]*ageFloor{}, knewProduct: d.Repeats.HasResponded(), knewHandshake: d.Client.ShookHands(),
 	}
 }
 
