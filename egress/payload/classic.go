@@ -26,16 +26,16 @@ type classicSize struct {
 var errTooManyBuckets = fmt.Errorf("a histogram with custom buckets takes more than %d bytes as classic series",
 	wire.WrittenOutMax)
 
-// sendsClassic reports whether the destination gets custom buckets as classic series. A storage that reads 2.0 keeps
+// SendsClassic reports whether the destination gets custom buckets as classic series. A storage that reads 2.0 keeps
 // them as they are, so the 1.0 batches of a refill must not be converted for it.
-func (f *Filter) sendsClassic() bool {
+func (f *Filter) SendsClassic() bool {
 	return f.Protocol == wire.V1 || f.IsOnlyV1.Load() || f.RefusesV2 != nil && f.RefusesV2()
 }
 
 // mayBecomeClassic reports whether a batch may have custom buckets to convert, or their stale markers or exemplars.
 // A source that sends them by 1.0 itself, as the OpenTelemetry Collector can, usually has a storage that reads them.
 func (f *Filter) mayBecomeClassic(b *backlog.Batch) bool {
-	if f.ProtocolFor(b.Protocol) != wire.V1 || !f.sendsClassic() {
+	if f.ProtocolFor(b.Protocol) != wire.V1 || !f.SendsClassic() {
 		return false
 	}
 	isRefill := b.Late != nil && b.Source == ""
@@ -54,7 +54,7 @@ func (f *Filter) cannotKeepNative() bool {
 // VictoriaMetrics if they have custom buckets.
 func (f *Filter) MayBeMisread(r *Request) bool {
 	isNative := func(p Piece) bool { return p.Counts.Histograms > 0 && p.layouts == nil }
-	return r.Protocol == wire.V1 && slices.ContainsFunc(r.Pieces, isNative) && f.sendsClassic()
+	return r.Protocol == wire.V1 && slices.ContainsFunc(r.Pieces, isNative)
 }
 
 // ConvertsHistogramsOf reports whether a group has lately sent custom buckets that were converted.
@@ -63,7 +63,7 @@ func (f *Filter) ConvertsHistogramsOf(id fsm.GroupID) bool { return f.layouts.fi
 // PrepareClassic marks a piece that has histograms to convert, and adds their classic series to its size and hashes.
 // The hashes keep these series in order if a source also sends them itself, with always_scrape_classic_histograms.
 func (f *Filter) PrepareClassic(p *Piece, protocol wire.Protocol) {
-	if protocol != wire.V1 || !f.sendsClassic() {
+	if protocol != wire.V1 || !f.SendsClassic() {
 		return
 	}
 	if p.layouts = f.layouts.find(p.Account.Group); p.layouts != nil {

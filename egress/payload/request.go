@@ -227,7 +227,7 @@ func (f *Filter) RequestFor(l *fsm.DeadLetter) (*Request, error) {
 		}
 		p.Body = wire.Compress(nil, raw)
 	}
-	if protocol == wire.V1 && f.sendsClassic() {
+	if protocol == wire.V1 && f.SendsClassic() {
 		body, _, err := Scan(p.Body, protocol)
 		if err != nil {
 			return nil, err

@@ -112,13 +112,14 @@ func (s *Sender) send(r *payload.Request, out client.Request) (client.Answer, er
 	if s.knewHandshake || !s.Filter.MayBeMisread(r) {
 		return s.Client.Send(s.inFlight, out), nil
 	}
-	if !s.Repeats.HasResponded() {
+	heedsHeader := s.Filter.SendsClassic() // vmauth sends it too, and may be in front of a storage that reads 2.0
+	if heedsHeader && !s.Repeats.HasResponded() {
 		a, isFailing := s.askWhoResponds(r, out)
 		if isFailing {
 			return a, nil
 		}
 	}
-	hasHeader := s.Repeats.IsVictoriaMetrics()
+	hasHeader := heedsHeader && s.Repeats.IsVictoriaMetrics()
 	isSettled := hasHeader || s.Client.AskHandshake(s.inFlight, r.Tenant)
 	if hasHeader && !s.knewProduct || s.Client.ShookHands() {
 		return client.Answer{}, ErrPlanAgain
