@@ -57,9 +57,6 @@ func (f *Filter) MayBeMisread(r *Request) bool {
 	return r.Protocol == wire.V1 && slices.ContainsFunc(r.Pieces, isNative)
 }
 
-// ConvertsHistogramsOf reports whether a group has lately sent custom buckets that were converted.
-func (f *Filter) ConvertsHistogramsOf(id fsm.GroupID) bool { return f.layouts.find(id) != nil }
-
 // PrepareClassic marks a piece that has histograms to convert, and adds their classic series to its size and hashes.
 // The hashes keep these series in order if a source also sends them itself, with always_scrape_classic_histograms.
 func (f *Filter) PrepareClassic(p *Piece, protocol wire.Protocol) {

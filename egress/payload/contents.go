@@ -231,8 +231,8 @@ func withoutExtras() wire.Selection {
 }
 
 // groupBy divides a list by a key, and keeps the order within each part.
-func groupBy[T any](list []T, key func(T) string) (parts [][]T) {
-	at := map[string]int{}
+func groupBy[T any, K comparable](list []T, key func(T) K) (parts [][]T) {
+	at := map[K]int{}
 	for _, one := range list {
 		n, known := at[key(one)]
 		if !known {

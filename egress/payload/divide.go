@@ -101,13 +101,19 @@ func (r *Request) Whole() Division { return Division{Parts: []*Request{r}} }
 //
 // A batch that has several samples per series is divided by time: after it has accepted half of the series, a storage
 // may refuse the other half as too old. A regrouped window is short enough to be divided by series, which compresses
-// better.
+// better. Both forms of a histogram stay in one part, because concurrent parts cannot leave out each other's samples.
 func (in *Inspection) BySize(n int) Division {
+	var families [][]Series
+	if in.Shape.Pieces == 1 && in.Newest.classic.isConverted {
+		families = in.Newest.families()
+	}
 	switch s := in.Shape; {
 	case s.Pieces > 1:
 		return in.ByPiece(n)
-	case s.HasRepeats && (!s.IsRegrouped || s.Series == 1):
+	case s.HasRepeats && (!s.IsRegrouped || s.Series == 1 || len(families) == 1):
 		return in.ByTime()
+	case len(families) > 1:
+		return in.byLists(joinChunks(families, n))
 	case s.Series > 1:
 		return in.BySeries(n)
 	}
@@ -123,10 +129,10 @@ func (in *Inspection) ByAge() Division {
 }
 
 // ByPiece divides a request of several pieces into at most n, between groups if it has several. The parts must be sent
-// in order only if they are of one group and share a series.
+// in order only if they are of one group and share a series, which a converted histogram may do with its classic form.
 func (in *Inspection) ByPiece(n int) Division {
 	r := in.Request
-	d, lists := Division{InOrder: in.sharesSeries}, chunks(r.Pieces, n)
+	d, lists := Division{InOrder: in.sharesSeries || r.HasClassic()}, chunks(r.Pieces, n)
 	if !in.Shape.IsOneGroup {
 		d.InOrder, lists = false, joinChunks(groupBy(r.Pieces, func(p Piece) string { return p.Account.Group.Name }), n)
 	}

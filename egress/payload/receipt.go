@@ -190,4 +190,15 @@ func formOf(body *wire.Request, i int, isConverted bool) (f form, isForm bool) {
 	return f, suffix != "_bucket" || strings.ContainsAny(le, ".eI")
 }
 
+// families groups each histogram with the classic series that are its other form. Any other series is alone.
+func (c *Contents) families() [][]Series {
+	return groupBy(c.Series, func(s Series) uint64 {
+		f, isForm := formOf(c.body, int(s.records[0]), !s.IsFloat())
+		if !isForm {
+			return s.Hash
+		}
+		return f.histogram
+	})
+}
+
 func classicHash(suffix, le string) uint64 { return xxh3.HashStringSeed(le, xxh3.HashString(suffix)) }

@@ -353,7 +353,7 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 	following, hasWaited := limit-first.Index, age.Abs() > behindTime
 	next.isBehind = following > 16*behindEntries || hasWaited && following > behindEntries || p.fullInRow > 0 && following > 2
 	next.isBehind = next.isBehind || p.isEarly(int(p.unfinished.Load()))
-	isOnlyOutage := !next.isBehind && p.isInOutage(ctx, first.Group, age, following) && p.mayLeaveInLog(first.Group)
+	isOnlyOutage := !next.isBehind && p.isInOutage(ctx, age, following) && p.mayLeaveInLog()
 	next.isBehind = next.isBehind || isOnlyOutage
 	isLearning := func() bool {
 		_, isOpen := p.Repeats.Span(first.Group.Tenant)
@@ -364,7 +364,7 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 	}
 	if next.isBehind {
 		err = p.waitUntil(ctx, func(bytes int) bool {
-			if isOnlyOutage && !p.mayLeaveInLog(first.Group) {
+			if isOnlyOutage && !p.mayLeaveInLog() {
 				next.isBehind = false
 				return true
 			}
@@ -388,21 +388,20 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 // isInOutage reports whether a batch belongs to the backlog of an outage, even one that is too short to fill many
 // entries. It waits for the outcome of a stall. That may be only a slow response, which must not cause a test of
 // repeats, because a storage without a window counts that test as a refused sample.
-func (p *planner) isInOutage(ctx context.Context, id fsm.GroupID, age time.Duration, following uint64) bool {
-	err := p.waitUntil(ctx, func(int) bool { return !p.isStalled() || p.Health.IsFailing() || !p.mayLeaveInLog(id) })
+func (p *planner) isInOutage(ctx context.Context, age time.Duration, following uint64) bool {
+	err := p.waitUntil(ctx, func(int) bool { return !p.isStalled() || p.Health.IsFailing() || !p.mayLeaveInLog() })
 	isFailing := p.Health.IsFailing() && p.unfinished.Load() > unreadBytesMin
 	return err == nil && (isFailing || age > outageAge && following > 2)
 }
 
-// mayLeaveInLog reports whether a group's backlog may stay in the log during a short outage, because what is planned is
+// mayLeaveInLog reports whether the backlog may stay in the log during a short outage, because what is planned is
 // never regrouped. It is planned as usual:
 //   - with several groups, or if the last failure has refused or limited one, because only requests show which groups it
 //     accepts, and a new one must not wait behind the others;
-//   - with newest_first, so that live samples overtake the backlog no later;
-//   - if histograms are converted, because more samples that the source sends in both forms would be sent twice.
-func (p *planner) mayLeaveInLog(id fsm.GroupID) bool {
+//   - with newest_first, so that live samples overtake the backlog no later.
+func (p *planner) mayLeaveInLog() bool {
 	isRefused := p.Health.Report().IsAboutTenant
-	return !isRefused && !p.Log.State.HasSeveralGroups() && !p.IsNewestFirst && !p.Filter.ConvertsHistogramsOf(id)
+	return !isRefused && !p.Log.State.HasSeveralGroups() && !p.IsNewestFirst
 }
 
 // isStalled reports whether requests of some size have been without a response for much longer than usual. A link that

@@ -1,0 +1,72 @@
+package egress_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/prompb"
+
+	"github.com/highlander-io/highlander/internal/wire"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+// scrapeBothForms commits a scrape of some histograms, each with ten classic series.
+func (c *cluster) scrapeBothForms(histograms, shards int) {
+	at, lists, n := time.Now().UnixMilli(), make([][]prompb.TimeSeries, shards), 0
+	add := func(s prompb.TimeSeries) { lists[n%shards], n = append(lists[n%shards], s), n+1 }
+	for _, name := range names("h", histograms) {
+		add(customBuckets(name, at, 1, 2, 3, 4, 5, 6, 7))
+		add(floatSample(name+"_count", at, 8))
+		add(floatSample(name+"_sum", at, 9))
+		for i, le := range []string{"1.0", "2.0", "3.0", "4.0", "5.0", "6.0", "7.0", "+Inf"} {
+			bucket := floatSample(name+"_bucket", at, float64(i+1))
+			bucket.Labels = append(bucket.Labels, prompb.Label{Name: "le", Value: le})
+			add(bucket)
+		}
+	}
+	for _, list := range lists {
+		c.writeAs(wire.V2, list...)
+	}
+}
+
+// A request grows when its histograms are converted, and is then divided into parts that are sent at the same time.
+func TestDividedRequestSendsEachSampleOfBothFormsOnce(t *testing.T) {
+	for name, tt := range map[string]struct {
+		histograms, shards, scrapesInOutage, samplesPerSend int
+		isRegrouped                                         bool // the leader begins only after the outage
+	}{
+		"a regrouped backlog":        {60, 4, 30, 50_000, true},
+		"joined batches that fail":   {60, 4, 6, 50_000, false},
+		"a short outage":             {400, 4, 6, 50_000, false},
+		"one histogram fills a part": {1, 4, 30, 100, true},
+	} {
+		run(t, name, func(t *testing.T) {
+			got, ends := contents{}, time.Now().Add(time.Duration(2+tt.scrapesInOutage)*15*time.Second)
+			c, s := newRig(t, func(w *write) answer {
+				if left := time.Until(ends); left > 0 && left <= time.Duration(tt.scrapesInOutage)*15*time.Second {
+					return answer{status: 503}
+				}
+				got.accept(w)
+				return answer{status: 204, header: map[string]string{"X-Server-Hostname": "vm"}}
+			})
+			s.latency = 100 * time.Millisecond
+			d, scrapes := withDefaults(), 3+tt.scrapesInOutage
+			d.QueueConfig.MaxSamplesPerSend, d.Compression = tt.samplesPerSend, "snappy"
+			for n := range scrapes {
+				if n == map[bool]int{true: scrapes - 1}[tt.isRegrouped] {
+					c.lead(c.egress(d))
+				}
+				c.scrapeBothForms(tt.histograms, tt.shards)
+				time.Sleep(15 * time.Second)
+			}
+			c.drained(t, "lts")
+			sent, stored := 0, 0
+			for _, list := range got {
+				sent, stored = sent+len(list), stored+len(slices.Compact(slices.Sorted(slices.Values(list))))
+			}
+			expect.Equal(t, "samples", stored, scrapes*tt.histograms*10)
+			expect.Equal(t, "samples that were sent twice", sent-stored, 0)
+		})
+	}
+}
