@@ -50,6 +50,21 @@ func classicPiece(raw []byte) (Piece, bool) {
 	return p, true
 }
 
+func TestRepeatedMarkerEndsTheClassicSeriesOnce(t *testing.T) {
+	classicSamples := func(repeats int) uint64 {
+		s := histogramSeries(labels.FromStrings("__name__", "h"), customBuckets(1, 1000))
+		markers := prompb.TimeSeries{Labels: s.Labels, Samples: slices.Repeat([]prompb.Sample{{Timestamp: 2, Value: staleMarker}}, repeats)}
+		p, isValid := classicPiece(marshal(s, markers, markers))
+		expect.Equal(t, "is valid", isValid, true)
+		_, samples, err := (&Request{Protocol: wire.V1, Pieces: []Piece{p}}).Sent(nil)
+		expect.NoError(t, err)
+		expect.Equal(t, "planned samples", p.Size().Samples, samples)
+		return samples
+	}
+	expect.Equal(t, "samples after 198 more repeats", classicSamples(100), classicSamples(1))
+	expect.Equal(t, "samples of a histogram and its markers", classicSamples(1), 2*1003)
+}
+
 // FuzzClassicSeries compares the conversion with that of Prometheus, and with the size and the hashes that were planned.
 func FuzzClassicSeries(f *testing.F) {
 	float := customBuckets(3, 2)

@@ -36,6 +36,7 @@ type converter struct {
 	buckets    map[uint64]*classicSeries // by the bits of their bound
 	count, sum classicSeries
 	native     classicSeries // what is not converted
+	ended      map[ending]bool
 
 	// These are for one series of the body.
 	used   []*classicSeries
@@ -54,6 +55,12 @@ type classicSeries struct {
 	samples    []sample
 	fields     []byte // encoded exemplars, and samples that are not converted
 	unchanged  uint64 // the number of samples in fields
+}
+
+// ending is a time at which the body ends classic series of a histogram.
+type ending struct {
+	series uint64
+	time   int64
 }
 
 type sample struct {
@@ -78,7 +85,7 @@ func newConverter(l *layouts, receipt Receipt) *converter {
 }
 
 func (c *converter) release() {
-	c.layouts, c.receipt = nil, nil
+	c.layouts, c.receipt, c.ended = nil, nil, nil
 	if len(c.buckets) <= knownBucketsMax && cap(c.raw)+cap(c.block) <= pooledBytesMax {
 		converters.Put(c)
 	}
@@ -227,7 +234,7 @@ func (c *converter) expand(i int, h history, withValues bool) (err error) {
 	for l := range c.body.Layouts(i) {
 		before := h.before(l.Time)
 		if !l.IsCustom {
-			if before.isClassic {
+			if before.isClassic && c.isFirstEnding(i, l.Time) {
 				c.add(l.Time, before.bounds, nil)
 			}
 			if !before.isClassic || !l.IsStale {
@@ -243,7 +250,9 @@ func (c *converter) expand(i int, h history, withValues bool) (err error) {
 			values = c.values
 		}
 		c.add(l.Time, l.Bounds, values)
-		c.endOthers(l.Time, before.bounds, l.Bounds)
+		if before.isClassic && !slices.Equal(before.bounds, l.Bounds) && c.isFirstEnding(i, l.Time) {
+			c.endOthers(l.Time, before.bounds, l.Bounds)
+		}
 		if hasExemplars && !l.IsStale {
 			newest = change{isClassic: true, bounds: slices.Clone(l.Bounds)}
 		}
@@ -258,6 +267,20 @@ func (c *converter) expand(i int, h history, withValues bool) (err error) {
 		s.fields = append(s.fields, e.Field...)
 	}
 	return nil
+}
+
+// isFirstEnding reports whether no earlier sample of the body has ended classic series of series i at that time. Each
+// repeat, of a few bytes, would otherwise become a marker for every bucket.
+func (c *converter) isFirstEnding(i int, ms int64) bool {
+	key := ending{c.body.WrittenHash(i), ms}
+	if c.ended[key] {
+		return false
+	}
+	if c.ended == nil {
+		c.ended = map[ending]bool{}
+	}
+	c.ended[key] = true
+	return true
 }
 
 // add gives a sample to each classic series of a histogram: a value of wire.Request.ClassicValues, or a stale marker if
@@ -282,9 +305,6 @@ func (c *converter) add(ms int64, bounds, values []float64) {
 
 // endOthers ends the buckets that a histogram no longer has.
 func (c *converter) endOthers(ms int64, before, now []float64) {
-	if slices.Equal(before, now) {
-		return
-	}
 	for _, bound := range before {
 		if _, continues := slices.BinarySearch(now, bound); !continues {
 			s := c.bucket(bound)
