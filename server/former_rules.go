@@ -16,6 +16,7 @@ import (
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/internal/humanize"
+	"github.com/highlander-io/highlander/internal/periodic"
 	"github.com/highlander-io/highlander/server/datadir"
 )
 
@@ -28,6 +29,7 @@ type formerRules struct {
 	dir    string
 	logger *slog.Logger
 	known  map[string]datadir.Rules
+	shared periodic.Latest[map[string]datadir.Rules] // known, for other goroutines
 }
 
 func readFormerRules(dir string, logger *slog.Logger) *formerRules {
@@ -35,21 +37,31 @@ func readFormerRules(dir string, logger *slog.Logger) *formerRules {
 	if err != nil {
 		logger.Warn("cannot read the former rules of the destinations; this node assumes that none has changed", "err", err)
 	}
-	return &formerRules{dir, logger, known}
+	f := &formerRules{dir: dir, logger: logger, known: known}
+	f.shared.Store(known)
+	return f
 }
+
+// loginOf returns the last LoginHash of a destination, even of a removed one, or "" if it is unknown.
+func (f *formerRules) loginOf(name string) string { return f.shared.Load()[name].Login }
 
 // load gives the destinations of a configuration to egress, with their handovers, and then remembers their rules.
 func (f *formerRules) load(c *config.Config, load func([]egress.Destination) error) error {
 	list, next := egressDestinations(c), map[string]datadir.Rules{}
+	for name, last := range f.known { // the backlog of a removed destination must not go to another account
+		next[name] = datadir.Rules{Login: last.Login}
+	}
 	for i := range c.RemoteWrite {
 		w := &c.RemoteWrite[i]
 		next[w.Name] = f.nextRules(c, w)
+		list[i].LoginHash = next[w.Name].Login
 		list[i].Handovers = findHandovers(c, w, next[w.Name])
 	}
 	if err := load(list); err != nil || reflect.DeepEqual(next, f.known) {
 		return err
 	}
 	f.known = next
+	f.shared.Store(next)
 	if err := datadir.WriteRules(f.dir, next); err != nil { // the next start then finds the same change again
 		f.logger.Warn("cannot save the rules of the destinations", "err", err)
 	}
@@ -59,7 +71,7 @@ func (f *formerRules) load(c *config.Config, load func([]egress.Destination) err
 // nextRules returns what is remembered of a destination. Former rules never apply to another account.
 func (f *formerRules) nextRules(c *config.Config, w *config.RemoteWrite) datadir.Rules {
 	current, _ := json.Marshal(w.WriteRelabelConfigs)
-	last, next := f.known[w.Name], datadir.Rules{Account: c.AccountHash(w), Current: current}
+	last, next := f.known[w.Name], datadir.Rules{Account: c.AccountHash(w), Current: current, Login: c.LoginHash(w)}
 	if last.Account != next.Account {
 		return next
 	}

@@ -71,3 +71,47 @@ func TestDestinationIsRenamedDuringAnOutage(t *testing.T) {
 	// The former name is forgotten only if its delivery has ended exactly where the new one's begins.
 	n.eventually("forgotten", func() bool { return n.destination("remote-0").Name == "" })
 }
+
+func TestOnlyTheSameAccountGetsTheBacklogOfAFormerName(t *testing.T) {
+	t.Parallel()
+	const user = "basic_auth: {username: a, password: p}"
+	for name, c := range map[string]struct {
+		before, after string
+		want          uint64
+	}{
+		"another user":     {user, "basic_auth: {username: b, password: p}", 0},
+		"another token":    {"bearer_token: a", "bearer_token: b", 0},
+		"another tenant":   {"headers: {X-Scope-OrgID: a}", "headers: {X-Scope-OrgID: b}", 0},
+		"another key":      {"http_headers: {Api-Key: {secrets: [a]}}", "http_headers: {Api-Key: {secrets: [b]}}", 0},
+		"the same key":     {"http_headers: {Api-Key: {secrets: [a]}}", "http_headers: {Api-Key: {secrets: [a]}}", 2},
+		"the same token":   {"bearer_token: a", "authorization: {credentials: a}", 2},
+		"another password": {user, "basic_auth: {username: a, password: q}", 2},
+		"another way":      {user, user + ", enable_http2: false, tls_config: {server_name: x}", 2},
+		// The rules of the new name may omit the series of the second one.
+		"two new names": {user, user + "}, {name: team, url: URL, bearer_token: b", 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var isUp atomic.Bool
+			url := serveTenants(t, func(string) int {
+				if isUp.Load() {
+					return http.StatusNoContent
+				}
+				return http.StatusServiceUnavailable
+			})
+			entry := func(name, login string) string {
+				file := "remote_write: [{name: " + name + ", url: URL, queue_config: {max_backoff: 30ms}, " + login + "}]\n"
+				return strings.ReplaceAll(file, "URL", "'"+url+"'")
+			}
+			n, at := start(t, entry("old", c.before)), time.Now().UnixMilli()
+			expect.Equal(t, "status", n.write("?highlander_group=prod&highlander_source=a", at, at+1), http.StatusNoContent)
+			n.configure(entry("new", c.after))
+			expect.NoError(t, n.Reload())
+			n.eventually("registered", func() bool { return n.destination("new").Name != "" })
+			expect.Equal(t, "status", n.write("?highlander_group=prod&highlander_source=a", at+2), http.StatusNoContent)
+			isUp.Store(true)
+			n.eventually("delivered", func() bool { return n.destination("new").Samples.Delivered == 1 })
+			expect.Equal(t, "delivered of the former name", n.destination("old").Samples.Delivered, c.want)
+		})
+	}
+}

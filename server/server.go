@@ -287,7 +287,9 @@ func (s *Server) openDataPath() error {
 	})
 	s.egressMetrics = prometheus.NewRegistry()
 	s.registry.MustRegister(s.egressMetrics) // while it is empty, so that its metrics may come and go
+	s.rules = readFormerRules(c.Storage.Path, s.logger)
 	s.egress = egress.New(egress.Options{
+		LoginOf:            s.rules.loginOf,
 		State:              s.state,
 		Log:                commandLog{s.log},
 		Node:               egressNode{&s.late},
@@ -300,7 +302,6 @@ func (s *Server) openDataPath() error {
 		LacksBacklog:       c.Node.Witness,
 		RegroupBytes:       s.regroupBytes,
 	})
-	s.rules = readFormerRules(c.Storage.Path, s.logger)
 	return s.rules.load(c, s.egress.Load)
 }
 

@@ -112,6 +112,8 @@ const rulesFile = "rules.json"
 type Rules struct {
 	Account string          `json:"account"` // see config.Config.AccountHash
 	Current json.RawMessage `json:"current"`
+	// Login is config.Config.LoginHash. It is the only field that stays when the destination is removed.
+	Login string `json:"login,omitempty"`
 	// Before has the rules that it had when each other destination was added, if they have changed since.
 	Before map[string]json.RawMessage `json:"before,omitempty"`
 }
