@@ -141,17 +141,22 @@ func (r *reloader) checkMovedSeries(next *config.Config) error {
 	return nil
 }
 
-// checkHandovers refuses to remove or rename a destination while another one still delivers its earlier series, unless
-// that one's rules keep these series again.
+// checkHandovers refuses to remove or rename a destination while another one still delivers its earlier series, or to
+// give that one another account, unless its rules keep these series again.
 func (r *reloader) checkHandovers(before, after *config.RemoteWrite, next *config.Config) error {
 	for _, h := range findHandovers(r.config.Load(), before, r.rules.known[before.Name]) {
-		if slices.ContainsFunc(next.RemoteWrite, func(w config.RemoteWrite) bool { return w.Name == h.To }) {
+		advice := "keep %[2]s until %[1]s has delivered that backlog"
+		if r.config.Load().AccountHash(before) != next.AccountHash(after) {
+			// The present login may be the cause of the outage.
+			advice = "keep the tenant, user and path of %[1]s until it has delivered that backlog, " +
+				"or first let it keep these series again, in a reload of its own"
+		} else if slices.ContainsFunc(next.RemoteWrite, func(w config.RemoteWrite) bool { return w.Name == h.To }) {
 			continue
 		}
 		former, to := config.RemoteWrite{WriteRelabelConfigs: h.Former}, config.RemoteWrite{URL: after.URL, WriteRelabelConfigs: h.Taken}
 		if missed := r.backlogMissedBy(h.To, before.Name); missed > transitMax && mayMoveSeries(&former, after, &to) {
 			return fmt.Errorf("%[1]s has a backlog of %[3]s from before %[2]s was added, and would drop the series of %[2]s "+
-				"from it: keep %[2]s until %[1]s has delivered that backlog", humanize.Name(before.Name), humanize.Name(h.To), humanize.Duration(missed))
+				"from it: "+advice, humanize.Name(before.Name), humanize.Name(h.To), humanize.Duration(missed))
 		}
 	}
 	return nil

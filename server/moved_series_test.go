@@ -78,6 +78,22 @@ func TestTeamIsNotMovedOutOfABacklogThatGetsAnotherAccount(t *testing.T) {
 	expect.Error(t, n.Reload(), nil, "that shop will not get")
 }
 
+func TestBacklogOfANewTeamKeepsItsAccount(t *testing.T) {
+	t.Parallel()
+	url := newStorage(t).URL
+	n := withTeamsBacklog(t, url)
+	n.eventually("an old backlog", func() bool { return n.destination("rest").Backlog.OldestSeconds > 6 })
+	reload := func(path, regex string) error {
+		n.configure("remote_write:\n" + teamEntry("rest", url+path, "drop", regex) + teamEntry("shop", url, "keep", "shop"))
+		return n.Reload()
+	}
+	expect.NoError(t, reload("", "db|shop"))
+	expect.Error(t, reload("/other", "db|shop"), nil, "keep the tenant, user and path of rest until")
+	expect.NoError(t, reload("", "db")) // the way out that the error names
+	expect.NoError(t, reload("/other", "db"))
+	expect.NoError(t, reload("/other", "db|shop"))
+}
+
 func TestNewTeamKeepsItsNameUntilItsBacklogIsDelivered(t *testing.T) {
 	t.Parallel()
 	url := newStorage(t).URL
