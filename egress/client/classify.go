@@ -52,6 +52,10 @@ func (r Reason) AboutTime() bool { return r == TooOld || r == OutOfOrder || r ==
 // pages also begin with a comment, an XML declaration or a byte order mark.
 var webPage = regexp.MustCompile(`(?i)<(!doctype\s+html|html|head|body|meta|script)[\s>]`)
 
+// unknownPath matches the 400 with which the programs of VictoriaMetrics say what others say with 404. If only one pod
+// behind a balancer responds so, it would pass as a verdict on series. Old versions begin with the client's address.
+var unknownPath = regexp.MustCompile(`^(remoteAddr: "[^"]*"; requestURI: \S*; )?(unsupported path requested|missing -http\.pathPrefix)`)
+
 // classify turns an HTTP answer into an outcome.
 func classify(r Request, status int, h http.Header, body string, now time.Time) Answer {
 	if status/100 == 2 && webPage.MatchString(body) {
@@ -84,7 +88,10 @@ func classify(r Request, status int, h http.Header, body string, now time.Time) 
 	case http.StatusRequestEntityTooLarge:
 		a.Outcome = TooLarge
 	case http.StatusBadRequest, http.StatusConflict, http.StatusUnprocessableEntity:
-		a.classifyRefusal(r, body)
+		a.Outcome = NotAllowed
+		if !unknownPath.MatchString(body) {
+			a.classifyRefusal(r, body)
+		}
 	case http.StatusUnsupportedMediaType:
 		a.Outcome = NotAllowed
 		if r.Protocol == wire.V2 {

@@ -90,6 +90,19 @@ func TestClassifyStatus(t *testing.T) {
 	}
 }
 
+func TestUnknownPathBlamesNoSeries(t *testing.T) {
+	const old = `remoteAddr: "10.0.0.1:4711, X-Forwarded-For: 10.0.0.2"; requestURI: /api/v1/write?a=b; `
+	for body, want := range map[string]client.Outcome{
+		`unsupported path requested: "/api/v1/write"`:                          client.NotAllowed,
+		`missing -http.pathPrefix="/vm" in the requested path "/api/v1/write"`: client.NotAllowed,
+		old + `unsupported path requested: "/api/v1/write"`:                    client.NotAllowed,
+		old + `cannot parse a series`:                                          client.Refused,
+		`label too long: {error="unsupported path requested"}`:                 client.Refused,
+	} {
+		expect.Equal(t, body, answerTo(t, client.Request{Samples: 1}, 400, nil, body).Outcome, want)
+	}
+}
+
 // A proxy may answer 200 with its page for logins or for maintenance. The storage has not got the samples then.
 func TestWebPageIsNoDelivery(t *testing.T) {
 	for body, want := range map[string]client.Outcome{
