@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -223,6 +224,29 @@ func TestConnectionSurvivesBodyTimeout(t *testing.T) {
 			t.Errorf("%q, %v", answer, err)
 		}
 	}, func(o *ingest.Options) { o.BodyTimeout = time.Second })
+}
+
+// The time limit for a body counts from its last bytes, because a thin link may need minutes for one request.
+func TestBodyTimeoutFollowsProgress(t *testing.T) {
+	for pause, want := range map[time.Duration]string{20 * time.Second: " 204 ", 40 * time.Second: " 503 "} {
+		run(t, 1, func(c *cluster) {
+			conn := expect.Value(pipes.Serve(c, c.leading())())
+			defer conn.Close()
+			body, answered := c.sample("__name__", "up"), make(chan []byte, 1)
+			go func() {
+				answer, _ := io.ReadAll(conn)
+				answered <- answer
+			}()
+			fmt.Fprintf(conn, "POST / HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: %d\r\n\r\n", len(body))
+			for some := range slices.Chunk(body, len(body)/8) {
+				time.Sleep(pause)
+				_, _ = conn.Write(some)
+			}
+			if answer := <-answered; !bytes.Contains(answer, []byte(want)) {
+				t.Errorf("pauses of %v: %q, want%s", pause, answer, want)
+			}
+		})
+	}
 }
 
 // manySeries is a request of a few kilobytes with as many empty series as there may be.

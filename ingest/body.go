@@ -22,9 +22,9 @@ func (h *Handler) readBody(w http.ResponseWriter, r *http.Request, rq *request) 
 	// SetReadDeadline fails for the ResponseWriters of tests, which have no connection.
 	conn := http.NewResponseController(w)
 	bounded := conn.SetReadDeadline(time.Now().Add(rq.options.BodyTimeout)) == nil
-	buf, endArrival := h.budget.NewBuffer(), h.budget.AddArrivingBody(conn)
-	err := readInto(buf, r, rq.options)
-	endArrival()
+	buf, arrival := h.budget.NewBuffer(), h.budget.AddArrivingBody(conn)
+	err := readInto(buf, r, rq.options, arrival)
+	arrival.End()
 	if err != nil { // keep the read deadline: net/http reads the rest of the body before it releases the connection
 		buf.Release()
 		return err
@@ -45,7 +45,7 @@ const (
 )
 
 // readInto reads the body of a request into a buffer. The buffer grows while the body arrives.
-func readInto(buf *decode.Buffer, r *http.Request, o *Options) error {
+func readInto(buf *decode.Buffer, r *http.Request, o *Options, arrival *decode.ArrivingBody) error {
 	whole := r.ContentLength
 	if whole < 0 {
 		whole = o.MaxBodyBytes + 1 // room for one byte above the limit, to notice a body that is too large
@@ -71,10 +71,11 @@ func readInto(buf *decode.Buffer, r *http.Request, o *Options) error {
 		case errors.Is(err, io.EOF):
 			return nil
 		case errors.Is(err, os.ErrDeadlineExceeded):
-			return route.Answer{Outcome: route.Unavailable, Reason: fmt.Sprintf("the body did not arrive within %v, or other requests needed its memory", o.BodyTimeout), HangUp: true}.AsError()
+			return route.Answer{Outcome: route.Unavailable, Reason: fmt.Sprintf("the rest of the body did not arrive within %v, or other requests needed its memory", o.BodyTimeout), HangUp: true}.AsError()
 		case err != nil: // after a 503 the sender keeps the request, and sends it again
 			return route.Answer{Outcome: route.Unavailable, Reason: "the body ended early: " + err.Error(), HangUp: true}.AsError()
 		}
+		arrival.Renew(o.BodyTimeout)
 	}
 }
 

@@ -45,7 +45,7 @@ type Options struct {
 	MaxDecodedBytes  int64         // largest size of a decoded body
 	MaxInflightBytes int64         // largest memory of all bodies together, received and decoded
 	MaxSources       int           // largest number of sources in one group; at most fsm.SourcesMax
-	BodyTimeout      time.Duration // longest time for a body to arrive
+	BodyTimeout      time.Duration // longest time in which nothing more of a body arrives
 
 	tracked tracker.Options
 	routing route.Options

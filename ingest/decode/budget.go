@@ -22,7 +22,7 @@ type Budget struct {
 	turns *semaphore.Weighted // see Request.DecodeInTurn
 
 	mu       sync.Mutex
-	arriving list.List // bodies that are being read (type arrivingBody), in the order in which they began
+	arriving list.List // bodies that are being read (type *ArrivingBody), in the order in which they began
 }
 
 // SetMax sets the limit in bytes. The first call must precede all other uses.
@@ -42,23 +42,47 @@ func (b *Budget) IsHalfFree() bool { return b.used.Load() < b.max.Load()/2 }
 // arrivalMin is how long every body may take to arrive. After that, reading it is aborted if memory is short.
 const arrivalMin = time.Second
 
-// arrivingBody is a body that is being read.
-type arrivingBody struct {
-	began time.Time
-	conn  *http.ResponseController
+// ArrivingBody is a body that is being read.
+type ArrivingBody struct {
+	budget         *Budget
+	place          *list.Element
+	conn           *http.ResponseController
+	began, renewed time.Time
+	isStopped      bool // guarded by budget.mu
 }
 
-// AddArrivingBody registers a connection from which a body is being read, until end is called. If memory is short and
+// AddArrivingBody registers a connection from which a body is being read, until End is called. If memory is short and
 // the body is slow, the read is aborted by setting the connection's deadline.
-func (b *Budget) AddArrivingBody(conn *http.ResponseController) (end func()) {
+func (b *Budget) AddArrivingBody(conn *http.ResponseController) *ArrivingBody {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	e := b.arriving.PushBack(arrivingBody{time.Now(), conn})
-	return func() {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		b.arriving.Remove(e)
+	now := time.Now()
+	a := &ArrivingBody{budget: b, conn: conn, began: now, renewed: now}
+	a.place = b.arriving.PushBack(a)
+	return a
+}
+
+// Renew is called when more of the body has arrived, and counts the timeout from now. A thin link may need minutes for one
+// request. The deadline of the response moves too, or the sender would never hear that its request was stored.
+func (a *ArrivingBody) Renew(timeout time.Duration) {
+	now := time.Now()
+	if now.Sub(a.renewed) < arrivalMin {
+		return
 	}
+	a.renewed = now
+	a.budget.mu.Lock()
+	defer a.budget.mu.Unlock()
+	if !a.isStopped { // errors mean that the connection is closed
+		_ = a.conn.SetReadDeadline(now.Add(timeout))
+		_ = a.conn.SetWriteDeadline(now.Add(4 * timeout))
+	}
+}
+
+// End says that the body is no longer being read.
+func (a *ArrivingBody) End() {
+	a.budget.mu.Lock()
+	defer a.budget.mu.Unlock()
+	a.budget.arriving.Remove(a.place)
 }
 
 // stopSlowBodies stops the reading of bodies that have been arriving for longer than arrivalMin. Otherwise a few clients could use up the
@@ -67,9 +91,10 @@ func (b *Budget) stopSlowBodies() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
-	for e := b.arriving.Front(); e != nil && now.Sub(e.Value.(arrivingBody).began) >= arrivalMin; e = b.arriving.Front() {
-		_ = e.Value.(arrivingBody).conn.SetReadDeadline(now) // an error means that the connection is closed
-		b.arriving.Remove(e)
+	for e := b.arriving.Front(); e != nil && now.Sub(e.Value.(*ArrivingBody).began) >= arrivalMin; e = b.arriving.Front() {
+		a := b.arriving.Remove(e).(*ArrivingBody)
+		a.isStopped = true
+		_ = a.conn.SetReadDeadline(now) // an error means that the connection is closed
 	}
 }
 
