@@ -59,7 +59,7 @@ type stretch struct {
 	weight      int64  // about the memory of plain and accounts
 	entries     int    // number of batches, with those that the FSM has not accepted
 	bookkeeping int    // bytes of all entries that are not batches
-	samples     uint64 // in all its batches, before relabelling
+	samples     uint64 // what its batches have for the destination, after relabelling
 }
 
 // groupPart is what a stretch has of one group.
@@ -123,7 +123,6 @@ func (p *planner) tryAddBatch(next *stretch, b *backlog.Batch) bool {
 		return false
 	}
 	next.isLate = b.Late != nil
-	next.samples += b.Counts.Samples()
 	p.recordTimes(next, b)
 	p.addBatch(next, b)
 	return true
@@ -225,6 +224,7 @@ func (p *planner) addPlainBatch(next *stretch, b *backlog.Batch, a *payload.Acco
 		return err
 	}
 	next.plain, next.weight = append(next.plain, one), next.weight+int64(one.Size().Stored)
+	next.samples += one.Counts.Samples()
 	if part := next.groups[b.Group]; one.Counts.Samples() > 0 {
 		part.oldest, part.newest = min(part.oldest, one.Counts.MinTime), max(part.newest, one.Counts.MaxTime)
 		part.isDecoded = part.isDecoded || one.Hashes != nil

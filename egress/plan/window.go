@@ -89,6 +89,7 @@ func (p *planner) regroupBatch(next *stretch, b *backlog.Batch, a *payload.Accou
 	w.series, w.memory = w.series+uint64(g.regrouped.Series()-series), w.memory+g.regrouped.Memory()-memory
 	w.batches++
 	w.samples += p.decoder.Body().Counts.Samples()
+	next.samples += p.decoder.Body().Counts.Samples()
 	return nil
 }
 
