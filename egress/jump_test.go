@@ -3,6 +3,7 @@ package egress_test
 import (
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -111,6 +112,31 @@ func TestNoJumpNeedsMoreThanWasConfirmed(t *testing.T) {
 		r.outage(20 * time.Minute)
 		r.runFor(3 * time.Minute)
 		r.finishWithAll(t)
+	})
+}
+
+func TestWindowTestSendsANewAccountNoSampleOfTheFormerOne(t *testing.T) {
+	run(t, "", func(t *testing.T) {
+		var began, former atomic.Int64
+		r := newRemote(t, week, func(r *remote) {
+			r.perSecond = 100
+			r.cost = func(w *write) time.Duration { return time.Duration(len(w.samples)) * time.Second / 1500 }
+			r.refuse = func(w *write) *answer {
+				if w.header.Get("X-Scope-OrgID") == "new" && hasSampleBefore(w, began.Load()) {
+					former.Add(1)
+				}
+				return nil
+			}
+		})
+		r.runFor(3 * time.Minute)
+		time.Sleep(5 * time.Second)
+		began.Store(time.Now().UnixMilli())
+		r.outage(10 * time.Minute)
+		r.to.Headers = map[string]string{"X-Scope-OrgID": "new"}
+		expect.NoError(t, r.e.Reload([]egress.Destination{r.to}))
+		t.Log("the first live sample came after", r.untilLive())
+		r.finishWithAll(t)
+		expect.Equal(t, "requests with samples of the former account", former.Load(), 0)
 	})
 }
 

@@ -31,6 +31,9 @@ type Claim struct {
 	// WithHistograms says that native histograms may be overtaken, so they need references of their own.
 	WithHistograms bool
 	Now            func() time.Time
+	// OwnAfter is the cursor at the time when this leader got new settings. Earlier entries may have gone to another
+	// account, or through other relabelling rules, so they supply no reference.
+	OwnAfter uint64
 
 	mu        sync.Mutex
 	databases map[scope]*database

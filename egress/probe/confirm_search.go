@@ -75,7 +75,7 @@ func (s *search) left() (list []*testSeries) {
 // enough to test the window.
 func (t *WindowTest) findOlderReferences(ctx context.Context, series []*testSeries) {
 	// Looking back by the backlog's length saves all steps but one.
-	length := t.finder.Log.State.Applied() - t.need.After
+	length := min(t.finder.Log.State.Applied()-t.need.After, t.need.After-min(t.claim.OwnAfter, t.need.After))
 	t.claim.keepFoundInLog(series, t.finder.findOlder(ctx, series, t.need.After, length, t.oldestReference()))
 }
 
