@@ -81,6 +81,55 @@ func TestNewLeaderKnowsIntervals(t *testing.T) {
 	}, func(o *ingest.Options) { o.Policy.FailoverTimeout = 4 * time.Second })
 }
 
+// scrapeInTurn lets a second pass, in which each source sends one of its targets. They have one target for each second of the interval.
+func (c *cluster) scrapeInTurn(interval time.Duration, sources ...string) {
+	pass(time.Second)
+	for _, source := range sources {
+		target := (c.now().Unix() + int64(source[0])*7) % int64(interval.Seconds())
+		c.nodes[1].post(bodyV1(c, series(c.now(), "__name__", "up", "instance", fmt.Sprint(target), "job", "j")), by("g", source))
+	}
+}
+
+// A busy source that dies with the leader is replaced as soon as any other, whatever its scrape interval.
+func TestBusySourceDiesWithTheLeader(t *testing.T) {
+	t.Parallel()
+	for _, interval := range []time.Duration{15 * time.Second, 30 * time.Second, time.Minute} {
+		runCase(t, fmt.Sprint(interval), 3, func(c *cluster) {
+			c.scrapeInTurn(interval, "a")
+			for range 150 {
+				c.scrapeInTurn(interval, "a", "b")
+			}
+			c.current("g", "a")
+			c.crash(1)
+			killed := c.now()
+			for current := "a"; current == "a" && c.now().Sub(killed) < 2*time.Minute; current, _, _ = c.Current(groupG) {
+				c.scrapeInTurn(interval, "b")
+			}
+			c.Log("the switchover came after", c.now().Sub(killed))
+			expect.Equal(c, "a switchover within 22 s", c.now().Sub(killed) <= 22*time.Second, true)
+		})
+	}
+}
+
+// A source that sends once a minute is not mistaken for a silent one because its standby sends every second.
+func TestNewLeaderKeepsASlowSourceWithABusyStandby(t *testing.T) {
+	t.Parallel()
+	run(t, 3, func(c *cluster) {
+		a := c.newSlowServer("a", 0)
+		b := newFastServer("b", a.series, 0)
+		c.run(2*time.Minute+time.Second, a)
+		c.run(50*time.Second, a, &b)
+		c.current("g", "a")
+		c.run(10*time.Second, a, &b)
+		c.elect(1)
+		c.run(55*time.Second, a, &b)
+		history, _ := c.Group(groupG)
+		for _, past := range history.History {
+			expect.Equal(c, "a switchover for silence", past.Reason == fsm.ReasonSilence, false)
+		}
+	})
+}
+
 // A standby was cut off, and comes back after the current source has died. This leader has never seen it. The standby's first request has
 // old samples, but the requests just after it have the samples that are missing.
 func TestStandbyThatCatchesUpLeavesNoGap(t *testing.T) {
