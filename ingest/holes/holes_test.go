@@ -34,6 +34,28 @@ func TestFallsWithinOneServer(t *testing.T) {
 	}
 }
 
+func TestNothingLiesWithinAReset(t *testing.T) {
+	const total = "requests_total:1m_by_job_total"
+	for _, tt := range []struct {
+		name                 string
+		before, value, after float64
+		want                 bool
+	}{
+		{total, 100, 150, 200, true},
+		{total, 100, 90, 80, true},
+		{total, 100, 100, 5, true},
+		{total, 1, 0, 0, true},
+		{total, 100, 90, 5, false},
+		{total + "_prometheus", 100, 90, 5, false},
+		{"requests_total", 100, 90, 5, false},
+		{"job:requests_total:rate5m", 100, 90, 5, true},
+		{"container_memory_rss", 100, 90, 5, true},
+	} {
+		traits := holes.Metric{Name: tt.name}.Traits()
+		expect.Equal(t, fmt.Sprint(tt), holes.IsPlausible(traits, tt.value, tt.before, tt.after), tt.want)
+	}
+}
+
 func TestWhatIsClosed(t *testing.T) {
 	periods := func(edges ...int64) (list []fsm.Period) {
 		for i := 0; i < len(edges); i += 2 {

@@ -25,6 +25,8 @@ const (
 	// TargetInfo is the metric target_info. The OpenTelemetry Collector adds it to every scrape, even a failed one,
 	// without the target's labels.
 	TargetInfo
+	// Total is set together with Rule if the name ends like that of a counter in vmagent's stream aggregation.
+	Total
 )
 
 // Has reports whether a series has any of the given traits.
@@ -64,6 +66,9 @@ func (m Metric) Traits() Traits {
 	// A rule's result is never a counter, whatever its suffix: a sum of counters decreases when a target disappears.
 	if m.HasBucketLabel || strings.Contains(m.Name, "_bucket") {
 		return Rule | Bucket
+	}
+	if strings.HasSuffix(m.Name, "_total") || strings.HasSuffix(m.Name, "_total_prometheus") {
+		return Rule | Total
 	}
 	return Rule
 }
@@ -111,9 +116,15 @@ func ShowsGauge(from, to float64) bool { return to < from && !LooksLikeReset(fro
 // A standby that cannot reach half of the targets computes half of the sum, and its samples do not reveal that. So the
 // value must lie between the current source's values before and after the hole. Alerts are never plausible, and neither
 // are buckets: the other buckets of the histogram might fail this check, which would make the quantiles wrong.
+//
+// A counter has no values between those before and after its reset. If each source keeps its own counter, as with
+// vmagent's stream aggregation, the standby's value would be a second reset, and count as an increase in full.
 func IsPlausible(traits Traits, value, before, after float64) bool {
 	if traits.Has(Bucket | Alert) {
 		return false
+	}
+	if traits.Has(Counter|Total) && LooksLikeReset(before, after) {
+		return value == before || value == after
 	}
 	return min(before, after) <= value && value <= max(before, after)
 }
