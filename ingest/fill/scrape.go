@@ -213,6 +213,9 @@ func (t *Table) recordScrape(r *row, from sourceID, s wire.Reading) *scrape {
 		t.targets.recordFederation(r.target, sc)
 	}
 	t.recordSample(g, sc, r, from, s)
+	if g.looksFederated && r.has(isSize|isDuration) { // two servers may have scraped in the same millisecond by chance
+		t.targets.recordFederation(r.target, sc)
+	}
 	return sc
 }
 

@@ -388,12 +388,18 @@ func (ts *targets) recordFederation(position uint32, sc *scrape) {
 	}
 	other := g.after(sc.time, func(other *scrape) bool { return other.source != sc.source || other.time > sc.time })
 	if other != nil && other.time == sc.time { // two servers have the same timestamp, so both have it from a third
-		g.looksFederated = true
+		g.looksFederated = !sc.contradicts(other)
 	}
 	// It is not known through which endpoint the target is federated, so any that skips scrapes counts.
 	g.step.isThinned = g.looksFederated && slices.ContainsFunc(ts.federating, func(at uint32) bool {
 		return at != position && ts.list[at].mayThin(g)
 	})
+}
+
+// contradicts reports whether two scrapes with the same time are not copies of one: their sizes or durations differ.
+func (sc *scrape) contradicts(other *scrape) bool {
+	both := sc.flags & other.flags
+	return both&hasSize != 0 && sc.size != other.size || both&hasDuration != 0 && sc.took != other.took
 }
 
 // mayThin reports whether a target may federate another one, and leave out some of its scrapes. That happens if g's
