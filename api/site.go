@@ -125,6 +125,11 @@ func (g *GroupStatus) HasNoSamples(now time.Time) bool {
 	return g.OnlyReports(now) && g.Report.BacklogBytes == 0
 }
 
+// HasNothingDue is like HasNoSamples, but also allows for samples that wait for batch_send_deadline.
+func (g *GroupStatus) HasNothingDue(now time.Time) bool {
+	return g.OnlyReports(now) && g.Report.BacklogSeconds == 0
+}
+
 func (g *GroupStatus) isCutOff(now time.Time) bool { return g.Silent && !g.OnlyReports(now) }
 
 // SiteTimeToFull returns the seconds until the disk of a site that has reported is full, or +Inf. It assumes that a site

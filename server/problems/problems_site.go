@@ -38,7 +38,7 @@ func (l *Observation) MarkSilentGroups(isRegular func(fsm.GroupID) bool) {
 // first request. A site that only sends irregularly keeps reporting that it has no backlog. One that cannot report,
 // such as an older release, counts only if it has never written again after its first minutes.
 func (l *Observation) isNewSiteSilent(g *api.GroupStatus) bool {
-	if l.Rejection != nil || len(g.SendingSources(l.Now)) > 0 || g.HasNoSamples(l.Now) {
+	if l.Rejection != nil || len(g.SendingSources(l.Now)) > 0 || g.HasNothingDue(l.Now) {
 		return false
 	}
 	mayBeIrregular := g.Report == nil && g.LastWrite().Sub(g.Since) >= siteSilenceMin

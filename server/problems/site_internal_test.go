@@ -70,8 +70,13 @@ func TestWhichGroupsAreSilent(t *testing.T) {
 		}), ""},
 		"only its reports arrive": {time.Hour, withoutGap(func(l *Observation) {
 			reported(time.Minute)(l)
-			l.Groups[0].Report.BacklogBytes = 1 << 20
+			l.Groups[0].Report.BacklogBytes, l.Groups[0].Report.BacklogSeconds = 1<<20, 3000
 		}), "site_silent"},
+		"its sample waits for the deadline": {6 * time.Minute, withoutGap(func(l *Observation) {
+			requested(200*time.Second, 0)(l)
+			reported(50 * time.Second)(l)
+			l.Groups[0].Report.BacklogBytes = 100
+		}), ""},
 		"its reports have stopped": {time.Hour, withoutGap(reported(20 * time.Minute)), "site_silent"},
 		"a pair after an hour":     {time.Hour, pair, api.KindWithoutStandby},
 		"a pair after a month":     {month, pair, ""},
