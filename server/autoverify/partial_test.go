@@ -3,6 +3,7 @@ package autoverify_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -82,4 +83,23 @@ func TestPartialRunsPauseAndTheirTimeIsCheckedAgain(t *testing.T) {
 			expect.Equal(t, "whether all time is verified", proven.From.Before(began) && time.Since(proven.To) < 5*time.Minute, true)
 		})
 	}
+}
+
+func TestPartialRunsReadEachTimeOnce(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		const week = 7 * 24 * time.Hour
+		c.config.Verify.Every = config.Duration(24 * time.Hour)
+		c.result = fsm.VerifyComplete
+		c.lead(23 * time.Hour)
+		c.isPartial = true
+		c.result = fsm.VerifyFailed
+		var read time.Duration
+		for _, command := range c.lead(week) {
+			if args := strings.Fields(command); !slices.Contains(args, "--all-servers") {
+				timeIn := func(flag string) time.Time { return expect.Value(time.Parse(time.RFC3339, flag[len("--since="):])) }
+				read += timeIn(args[2]).Sub(timeIn(args[1]))
+			}
+		}
+		expect.Equal(t, fmt.Sprint("whether about a week was read: ", read), week*3/4 < read && read < week*5/4, true)
+	})
 }

@@ -81,6 +81,8 @@ type backoff struct {
 	gaps     map[uint64]gapBackoff
 	verify   pause
 	rechecks recheckState
+	// partialTo is the end of the time that partial runs have compared. It is zero after a run with all servers.
+	partialTo int64
 }
 
 // gapBackoff is the backoff of one gap.
@@ -313,15 +315,35 @@ func (w *worker) verify(ctx context.Context) error {
 	if !isDue || !w.backoff.verify.isOver() {
 		return w.recheckFindings(ctx, f, p)
 	}
-	err := w.runVerify(ctx, f, due, nil)
+	err := w.runScheduled(ctx, f, due)
 	after := f.State.Proof(name)
 	isPartial := after.Last.IsNarrowed
+	if isPartial {
+		w.backoff.partialTo = due.To
+	} else if after.Last.Result != fsm.VerifyFailed {
+		w.backoff.partialTo = 0
+	}
 	if after.Last.IsFinished() && !isPartial && after.AwaitedTo <= after.CheckedTo {
 		w.backoff.verify = pause{}
 	} else {
 		w.backoff.verify = w.backoff.verify.next(min(f.Every(name), retryAfter), pauseMax)
 	}
 	return err
+}
+
+// runScheduled runs verify for the period that is due. A partial run verifies no time, so that period grows while a
+// server is down. Retries therefore need all servers, and further partial runs read only the new time, at the usual
+// interval.
+func (w *worker) runScheduled(ctx context.Context, f *Facts, due fsm.Period) error {
+	if w.backoff.partialTo == 0 {
+		return w.runVerify(ctx, f, due, nil)
+	}
+	err := w.runVerify(ctx, f, due, []string{"--all-servers"})
+	hasFailed := f.State.Verification(w.destination).Last.Result == fsm.VerifyFailed
+	if err != nil || !hasFailed || due.To-w.backoff.partialTo < f.Every(w.destination).Milliseconds() {
+		return err
+	}
+	return w.runVerify(ctx, f, fsm.Period{From: max(due.From, w.backoff.partialTo), To: due.To}, nil)
 }
 
 // recheckFindings rechecks one part of the open findings, taking the parts in turn. A replay or a late shard may have

@@ -120,6 +120,9 @@ func (c *cluster) command(ctx context.Context, args ...string) ([]byte, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
+	if c.isPartial && slices.Contains(args, "--all-servers") {
+		return []byte(`{"failure": "a:9090 was unreachable"}`), nil
+	}
 	if args[0] == "verify" && c.result != "" {
 		timeIn := func(flag string) int64 {
 			return expect.Value(time.Parse(time.RFC3339, flag[len("--since="):])).UnixMilli()

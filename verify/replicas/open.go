@@ -36,6 +36,8 @@ type Options struct {
 	GroupSizes map[fsm.GroupID]int
 	// Configured has the URLs in verify.prometheus, even if Servers come from flags.
 	Configured []string
+	// NeedsAllServers makes a server that is down an error.
+	NeedsAllServers bool
 	// Ignored selects series that are treated as dropped by a rule. It matches a server's labels, including the
 	// external labels.
 	Ignored [][]*labels.Matcher
@@ -63,7 +65,8 @@ func Open(ctx context.Context, o Options) ([]*Group, Unread, error) {
 			break
 		}
 		err := op.add(ctx, endpoint)
-		if failure, isOfServer := errors.AsType[*fetch.Failure](err); isOfServer && failure.IsDown && ctx.Err() == nil {
+		failure, isOfServer := errors.AsType[*fetch.Failure](err)
+		if isOfServer && failure.IsDown && !o.NeedsAllServers && ctx.Err() == nil {
 			down = append(down, UnreadServer{URL: config.ShowURL(endpoint.URL), Reason: failure.Summary})
 			failures = append(failures, err)
 		} else if err != nil {
