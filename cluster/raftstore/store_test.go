@@ -465,7 +465,9 @@ func TestLargeBacklogFreesDeliveredEntries(t *testing.T) {
 func TestLogIsDeletedAlthoughAnOldSnapshotCannotBeRemoved(t *testing.T) {
 	r := newRig(t, logged(1, 100, 1), saved(58, 1))
 	obstacle := r.snapshotPath(r.lastSaved + raftstore.TemporarySuffix)
-	expect.NoError(t, saved(59, 1)(r), saved(60, 1)(r), os.WriteFile(obstacle, nil, 0o600))
+	expect.NoError(t, saved(59, 1)(r))
+	second := r.snapshotPath(r.lastSaved + raftstore.TemporarySuffix)
+	expect.NoError(t, saved(60, 1)(r), os.WriteFile(obstacle, nil, 0o600), os.WriteFile(second, nil, 0o600))
 	r.floor = 61
 	expect.Error(t, r.Reclaim(), syscall.ENOTDIR, "")
 	expect.Equal(t, "log", r.log.extent(), [2]uint64{58, 100})
@@ -479,6 +481,7 @@ func TestLogIsDeletedAlthoughAnOldSnapshotCannotBeRemoved(t *testing.T) {
 	r.floor = 71
 	expect.Error(t, r.Reclaim(), syscall.ENOTDIR, "")
 	expect.Equal(t, "log", r.log.extent(), [2]uint64{70, 100})
+	expect.Equal(t, "snapshots, without the later ones that can be removed", fmt.Sprint(r.snapshotsOnDisk()), "[58 70]")
 	expect.Error(t, r.GetLog(58, &raft.Log{}), raft.ErrLogNotFound, "") // else a follower at 58 would get a no-op as entry 59
 
 	expect.NoError(t, r.reopen()) // it also removes the obstacle
