@@ -18,6 +18,8 @@ type Link struct {
 	RequestsCut int `json:"requests_cut,omitzero"`
 	// AcceptsRepeats is true if the storage accepts the same request twice. Only then is a backlog regrouped by series.
 	AcceptsRepeats *bool `json:"accepts_repeats,omitzero"`
+	// NeedsZstd is true if the link limits delivery to a VictoriaMetrics, and no compression is configured.
+	NeedsZstd bool `json:"needs_zstd,omitzero"`
 	// Compression is the encoding in use, "compact" or "auto", if compression: compact is configured.
 	Compression string `json:"compression,omitempty"`
 	// CompressionNote says why the compact encoding is not used, or which limit reduces its saving.
@@ -29,6 +31,10 @@ type Link struct {
 // WindowAdvice explains the benefit of an out-of-order window for a destination that refuses repeated requests.
 const WindowAdvice = "With an out-of-order window of an hour or more, highlander could regroup the backlog by " +
 	"series, which takes about a tenth of the bytes and sends many scrapes per round trip."
+
+// ZstdAdvice is the first remedy for a destination with NeedsZstd.
+const ZstdAdvice = "Set `compression: zstd` in the destination and reload, which takes half the bytes or less. " +
+	"Do not set it if a proxy mirrors the requests to a storage that reads only Snappy."
 
 // LinkText describes the connection to a destination, for example "240KiB/s, 12 requests interrupted in 5 min". It
 // includes the speed only while the destination is up, and is empty if there is nothing to say.

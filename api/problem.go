@@ -55,10 +55,11 @@ const (
 
 // These problem kinds have constants because other code treats them specially.
 const (
-	KindDiskShort      = "disk_short"
-	KindDestinationGap = "destination_gap"
-	KindNoMajority     = "no_majority"
-	KindWithoutStandby = "group_without_standby"
+	KindDiskShort         = "disk_short"
+	KindDestinationBehind = "destination_behind"
+	KindDestinationGap    = "destination_gap"
+	KindNoMajority        = "no_majority"
+	KindWithoutStandby    = "group_without_standby"
 )
 
 // About is the set of things that the subject of a problem can name.

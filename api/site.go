@@ -204,6 +204,9 @@ func newSiteRow(g *GroupStatus, now time.Time) SiteRow {
 	for _, p := range r.Problems {
 		phrase := traitsByKind[p.Kind].Phrase
 		words := cmp.Or(phrase, p.Kind)
+		if p.NeedsZstd {
+			words = "set `compression: zstd`, because " + words
+		}
 		if p.Subject != "" {
 			words += ": " + p.Subject
 		}

@@ -444,11 +444,9 @@ type Limits struct {
 	Samples, Shards        int
 	Bytes                  int64 // of one request, decoded
 	HasBandwidth           bool  // the bytes per second are limited
-	HasDeadline            bool  // samples wait for a deadline, so that they compress better
 	IsNewestFirst          bool  // live samples must not wait behind a backlog that is on its way
 	IsCompact              bool  // the compact encoding is used if the destination supports it
-	IsZstd                 bool  // zstd is used on any link if the destination supports it
-	IsSnappy               bool  // zstd is never used
+	IsZstd                 bool  // zstd is used if the destination supports it
 	Timeout                time.Duration
 	MinBackoff, MaxBackoff time.Duration
 	Jitter                 *random.Source

@@ -67,7 +67,7 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 	s.Metrics.inFlight.Inc()
 	a, err := s.send(r, client.Request{
 		Tenant: r.Tenant, Protocol: r.Protocol, Body: body, Samples: sent, Patience: s.patienceFor(p),
-		Zstd: s.Limits.IsZstd || s.wantsZstd(), Compact: s.Limits.IsCompact,
+		Zstd: s.Limits.IsZstd, Compact: s.Limits.IsCompact,
 		OnSilence: func(why string) {
 			if samples > 0 { // also for a probe, because other requests may be waiting for it
 				s.Health.RecordFailure(r, flow.Retrying, why, false)
@@ -157,15 +157,6 @@ func firstFloatOf(r *payload.Request) []byte {
 		}
 	}
 	return nil
-}
-
-// wantsZstd reports whether zstd is worth its CPU time, and the destination supports it. The remote-write specification
-// allows only Snappy.
-func (s *Sender) wantsZstd() bool {
-	if s.Limits.IsSnappy || !s.Repeats.IsVictoriaMetrics() {
-		return false
-	}
-	return s.Limits.HasBandwidth || s.Limits.HasDeadline || s.Pace.IsLinkFull()
 }
 
 // try sends a probe once, and returns the response. A failure starts no backoff, and does not show in the status.

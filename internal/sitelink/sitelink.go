@@ -62,6 +62,8 @@ type Problem struct {
 	Severity string `json:"severity"`
 	Subject  string `json:"subject,omitempty"`
 	More     uint16 `json:"more,omitzero"`
+	// NeedsZstd is set if the site advises compression: zstd for Subject.
+	NeedsZstd bool `json:"needs_zstd,omitzero"`
 }
 
 // Heard is a Report as a central highlander has received it.

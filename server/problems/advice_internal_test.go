@@ -142,6 +142,17 @@ func TestStorageIsNotCalledSlowWhileItCatchesUp(t *testing.T) {
 	}
 }
 
+func TestZstdIsTheFirstAdviceForASlowLink(t *testing.T) {
+	for _, needsZstd := range []bool{true, false} {
+		l := healthy()
+		d := &l.Destinations[0]
+		d.Oldest, d.IsLinkFull, d.NeedsZstd = time.Hour, true, needsZstd
+		l.Past.Backlogs = map[string][]Point{"lts": {{At: l.Now.Add(-behindAfter)}}}
+		action := problemsOfKind(l, "destination_behind")[0].Action
+		expect.Equal(t, action, strings.HasPrefix(action, "Set `compression: zstd`"), needsZstd)
+	}
+}
+
 func TestAdviceNamesTheRemedy(t *testing.T) {
 	for _, test := range []struct {
 		kind, want string

@@ -51,7 +51,7 @@ var (
 		{"cluster_split", findClusterSplit},
 		{"configuration_differs", findConfigurationDiffers},
 		{"counters_differ", findCountersDiffer},
-		{"destination_behind", findDestinationBehind},
+		{api.KindDestinationBehind, findDestinationBehind},
 		{"destination_blocked", findDestinationBlocked},
 		{"destination_down", findDestinationDown},
 		{api.KindDestinationGap, findDestinationGap},

@@ -149,7 +149,10 @@ func (l *Observation) describeSlowDelivery(d egress.Status) api.Problem {
 	if needsWindow {
 		p.Action += " " + api.WindowAdvice
 	}
-	p.Action, p.Cause = ageAdvice+p.Action, causeOf(situation, fmt.Sprint(needsWindow, ageAdvice != ""))
+	if d.NeedsZstd {
+		p.Action = api.ZstdAdvice + " " + p.Action
+	}
+	p.Action, p.Cause = ageAdvice+p.Action, causeOf(situation, fmt.Sprint(needsWindow, d.NeedsZstd, ageAdvice != ""))
 	if d.IsBacklogTooOld {
 		p.Cause, p.ActionPerSubject = causeOf("too_old", fmt.Sprint(windowHours(d.Oldest))), false
 		p.Text = fmt.Sprintf("New samples for %s are waiting behind samples that it refuses as too old: it is %s behind",

@@ -366,7 +366,9 @@ func (r *Reporter) destinationStatus() []api.DestinationStatus {
 				DeadlineSeconds: own.Deadline.Seconds(), InOrderBecause: own.WhyInOrder,
 				NotTried: own.IsUntried && own.State == egress.Up, LastDrops: withNewDrops(lastDrops, own.Drops),
 				BytesPerSecond: cmp.Or(own.Speed, status.BytesPerSecond),
-				Link:           api.Link{SamplesPerSecond: cmp.Or(own.SamplesPerSecond, status.SamplesPerSecond), RequestsCut: own.Cuts},
+				Link: api.Link{
+					SamplesPerSecond: cmp.Or(own.SamplesPerSecond, status.SamplesPerSecond), RequestsCut: own.Cuts, NeedsZstd: own.NeedsZstd,
+				},
 			}
 			addCompression(&status.Link, own.Compression)
 			if own.Repeats != egress.RepeatsUnknown {

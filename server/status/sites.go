@@ -150,18 +150,30 @@ func (r *Reporter) DescribeSite(destination string) (sitelink.Report, []string) 
 			report.NodesUp++
 		}
 	}
-	for _, p := range r.problems.Shown() {
-		if i := slices.IndexFunc(report.Problems, func(o sitelink.Problem) bool { return o.Kind == p.Kind }); i >= 0 {
-			report.Problems[i].More++
-		} else {
-			report.Problems = append(report.Problems, sitelink.Problem{Kind: p.Kind, Severity: p.Severity, Subject: p.Subject})
-		}
-	}
+	report.Problems = problemsByKind(r.problems.Shown(), view.destinations)
 	var tenants []string
 	for _, g := range view.observed { // sorted by tenant
 		tenants = append(tenants, g.Tenant)
 	}
 	return report, slices.Compact(tenants)
+}
+
+// problemsByKind returns one entry for each kind of problem. Its subject is that of the first such problem, or of the
+// first one whose remedy is zstd.
+func problemsByKind(problems []api.Problem, destinations map[string]api.DestinationStatus) (kinds []sitelink.Problem) {
+	for _, p := range problems {
+		i := slices.IndexFunc(kinds, func(o sitelink.Problem) bool { return o.Kind == p.Kind })
+		if i >= 0 {
+			kinds[i].More++
+		} else {
+			i = len(kinds)
+			kinds = append(kinds, sitelink.Problem{Kind: p.Kind, Severity: p.Severity, Subject: p.Subject})
+		}
+		if p.Kind == api.KindDestinationBehind && destinations[p.Subject].NeedsZstd && !kinds[i].NeedsZstd {
+			kinds[i].Subject, kinds[i].NeedsZstd = p.Subject, true
+		}
+	}
+	return kinds
 }
 
 // sendSiteReports sends what each site last reported. Only the kinds of this release become label values, so that a

@@ -2,9 +2,11 @@ package status
 
 import (
 	"testing"
+	"time"
 
 	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/internal/sitelink"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -29,4 +31,19 @@ func TestWhichGroupsAreRememberedAsSites(t *testing.T) {
 		sites := updateSites(map[fsm.GroupID]bool{east: tt.wasSite}, tt.view, func(fsm.GroupID) bool { return !tt.forgotten })
 		expect.Equal(t, name, len(sites) == 1, tt.isSite)
 	}
+}
+
+func TestCentreShowsThatASiteNeedsZstd(t *testing.T) {
+	report := sitelink.Report{Nodes: 1, Problems: problemsByKind(
+		[]api.Problem{
+			{Kind: api.KindDestinationBehind, Subject: "near"}, {Kind: api.KindDestinationBehind, Subject: "far"},
+			{Kind: api.KindDestinationGap, Subject: "far"},
+		},
+		map[string]api.DestinationStatus{"far": {Link: api.Link{NeedsZstd: true}}},
+	)}
+	report, _ = sitelink.ParseReport(report.Encode())
+	centre := api.Document{Groups: []api.GroupStatus{{Site: true, Report: &api.SiteReport{Report: report}}}}
+	shown := centre.SiteRows(time.Now())[0].Problems
+	expect.Equal(t, "the delay", shown[0].Text, "set `compression: zstd`, because delivery is behind: far and 1 more")
+	expect.Equal(t, "the gap", shown[1].Text, "gap at a destination: far")
 }

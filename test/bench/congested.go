@@ -74,7 +74,7 @@ var congestedRows = map[string]congestedRow{
 // The senders of the scenario congested, besides lastRelease. Those that are named after an encoding are highlander.
 const (
 	byVMAgent, byVMAgentSnappy  = "vmagent", "vmagent, snappy"
-	byAuto, bySnappy, byCompact = "auto", "snappy", "compact"
+	byZstd, bySnappy, byCompact = "zstd", "snappy", "compact"
 	bySnappyWindow              = "snappy, window"
 	byNewestFirst               = "newest_first"
 	byTwoShards                 = "max_shards: 2"
@@ -85,9 +85,9 @@ func (row congestedRow) senders(o options) []string {
 	case o.programs != "":
 		return strings.Split(o.programs, ";")
 	case row.backlog > 0:
-		return []string{byTwoShards, byAuto, byVMAgent, lastRelease}
+		return []string{byTwoShards, byZstd, byVMAgent, lastRelease}
 	}
-	return []string{byVMAgent, byVMAgentSnappy, byAuto, byNewestFirst, bySnappy, bySnappyWindow, byCompact, lastRelease}
+	return []string{byVMAgent, byVMAgentSnappy, byZstd, byNewestFirst, bySnappy, bySnappyWindow, byCompact, lastRelease}
 }
 
 // measureCongestedLink counts the samples that reach VictoriaMetrics over TLS. All cells run at once.

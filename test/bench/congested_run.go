@@ -35,13 +35,17 @@ type congestedCell struct {
 	failures            string
 }
 
-// startCongestedRun starts a sender with its defaults, behind a link that is down.
+// startCongestedRun starts a sender behind a link that is down.
 func startCongestedRun(s *harness.Stage, sender, congestion string) *congestedRun {
 	r := &congestedRun{s: s, wire: newNetwork(s, congestion, "site", "storage"), storage: harness.StartVictoriaMetrics(s)}
 	r.wire.Split("site")
 	site, target := r.wire.Space("site"), r.storage.Web
 	write := "https://" + r.wire.Space("storage").AddressOf(storagePort) + "/api/v1/write"
 	destination := harness.Map{"name": "lts", "url": write, "tls_config": harness.Map{"insecure_skip_verify": true}}
+	onlySnappy := sender == bySnappy || sender == bySnappyWindow || sender == byVMAgentSnappy
+	if !onlySnappy {
+		destination["compression"] = "zstd"
+	}
 	switch sender {
 	case byCompact:
 		target = harness.NewNode(s, "centre", harness.DestinationAt("lts", r.storage.WriteURL())).Start().WaitReady().Web
@@ -54,7 +58,7 @@ func startCongestedRun(s *harness.Stage, sender, congestion string) *congestedRu
 	case byTwoShards:
 		destination["queue_config"] = harness.Map{"max_shards": 2}
 	}
-	r.startProxy(target, sender == bySnappy || sender == bySnappyWindow || sender == byVMAgentSnappy)
+	r.startProxy(target, onlySnappy)
 	if sender == byVMAgent || sender == byVMAgentSnappy {
 		startVMAgentIn(s, site, write, "-remoteWrite.tlsInsecureSkipVerify")
 		return r

@@ -52,7 +52,8 @@ func deadlineCells() []settingsCell {
 		{linkRow{title: "no deadline", load: load}, (*linkRun).weighLive},
 		{linkRow{title: "deadline, remote write 1.0 with Snappy", load: load, keys: window, aim: "11"}, (*linkRun).weighLive},
 		{linkRow{
-			title: "deadline, to VictoriaMetrics", load: load, keys: harness.Map{"queue_config": queue}, isVictoria: true, aim: "6",
+			title: "deadline, to VictoriaMetrics", load: load, keys: harness.Map{"queue_config": queue, "compression": "zstd"},
+			isVictoria: true, aim: "6",
 		}, (*linkRun).weighLive},
 	}
 }

@@ -19,7 +19,7 @@ type lossyRow struct {
 	title, aim string
 	loss       float64
 	packetMax  int
-	isVictoria bool // the storage takes zstd from highlander too
+	isVictoria bool // the storage reads zstd, and highlander is configured to send it
 	isCompact  bool // highlander sends the compact encoding to a central highlander
 }
 
@@ -90,7 +90,7 @@ type lossyRun struct {
 	node   *harness.Node // nil for vmagent
 }
 
-// startLossyRun starts a program with its defaults, behind a link that is down. vmagent may always send zstd.
+// startLossyRun starts a program behind a link that is down. vmagent may always send zstd.
 func startLossyRun(s *harness.Stage, row lossyRow, program, congestion string) *lossyRun {
 	r := &lossyRun{s: s, wire: newNetwork(s, congestion, "site", "storage"), sink: newWindowSink(row.isVictoria || program == "vmagent")}
 	r.sink.isVictoria = row.isVictoria
@@ -101,6 +101,9 @@ func startLossyRun(s *harness.Stage, row lossyRow, program, congestion string) *
 	url := serveSink(s, r.wire.Space("storage"), r.sink)
 	if program == "highlander" {
 		destination := harness.Map{"name": "sink", "url": url}
+		if row.isVictoria {
+			destination["compression"] = "zstd"
+		}
 		if row.isCompact {
 			centre := newNodeIn(s, r.wire.Space("storage"), destination).Start().WaitReady()
 			destination = centralDestination(centre.Web, "compact")

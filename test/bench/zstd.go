@@ -26,7 +26,7 @@ func measureZstdLive(s *harness.Stage, o options) {
 }
 
 func compareZstdBytes(s *harness.Stage, o options, title string, targets []harness.Map) {
-	names := []string{"vmagent", "auto", "zstd"}
+	names := []string{"vmagent", "snappy", "zstd"}
 	uplinks, storages := make([]*uplink, len(names)), make([]*harness.VictoriaMetrics, len(names))
 	for i, name := range names {
 		storages[i] = harness.StartVictoriaMetrics(s)

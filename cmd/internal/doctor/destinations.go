@@ -28,6 +28,7 @@ func (d *doctor) checkDestinations(tenant string) {
 	}
 	for i := range d.config.RemoteWrite {
 		r := &d.config.RemoteWrite[i]
+		d.checkLink(r)
 		isHighlander := false
 		if u, err := url.Parse(r.URL); err == nil {
 			var date time.Time
@@ -55,6 +56,14 @@ func (d *doctor) checkDestinations(tenant string) {
 			d.probeDestination(r, tenant)
 		}
 		d.checkStreamDedup(r, tenant)
+	}
+}
+
+// checkLink passes on what the leader has measured, unless the checked file already has a compression.
+func (d *doctor) checkLink(r *config.RemoteWrite) {
+	needsZstd := func(to api.DestinationStatus) bool { return to.Name == r.Name && to.NeedsZstd }
+	if !r.HasCompression() && slices.ContainsFunc(d.in.Status.Destinations, needsZstd) {
+		d.addFinding(api.Warning, "the link to "+r.Name+" limits delivery", api.ZstdAdvice)
 	}
 }
 
