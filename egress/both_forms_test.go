@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/prometheus/prompb"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/internal/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -41,32 +42,40 @@ func TestDividedRequestSendsEachSampleOfBothFormsOnce(t *testing.T) {
 		"a short outage":             {400, 4, 6, 50_000, false},
 		"one histogram fills a part": {1, 4, 30, 100, true},
 	} {
-		run(t, name, func(t *testing.T) {
-			got, ends := contents{}, time.Now().Add(time.Duration(2+tt.scrapesInOutage)*15*time.Second)
-			c, s := newRig(t, func(w *write) answer {
-				if left := time.Until(ends); left > 0 && left <= time.Duration(tt.scrapesInOutage)*15*time.Second {
-					return answer{status: 503}
+		for _, message := range []string{config.MessageV1, config.MessageV2} {
+			run(t, name+", "+message, func(t *testing.T) {
+				got, ends := contents{}, time.Now().Add(time.Duration(2+tt.scrapesInOutage)*15*time.Second)
+				c, s := newRig(t, func(w *write) answer {
+					if left := time.Until(ends); left > 0 && left <= time.Duration(tt.scrapesInOutage)*15*time.Second {
+						return answer{status: 503}
+					}
+					got.accept(w)
+					if w.protocol == wire.V2 {
+						return ok
+					}
+					return answer{status: 204, header: map[string]string{"X-Server-Hostname": "vm"}}
+				})
+				s.latency = 100 * time.Millisecond
+				d, scrapes := withDefaults(), 3+tt.scrapesInOutage
+				d.QueueConfig.MaxSamplesPerSend = tt.samplesPerSend
+				if message == config.MessageV2 {
+					d.ProtobufMessage, d.ConvertNHCBToClassic, d.AcceptsRepeats = message, true, config.RepeatsAccepted
 				}
-				got.accept(w)
-				return answer{status: 204, header: map[string]string{"X-Server-Hostname": "vm"}}
+				for n := range scrapes {
+					if n == map[bool]int{true: scrapes - 1}[tt.isRegrouped] {
+						c.lead(c.egress(d))
+					}
+					c.scrapeBothForms(tt.histograms, tt.shards)
+					time.Sleep(15 * time.Second)
+				}
+				c.drained(t, "lts")
+				sent, stored := 0, 0
+				for _, list := range got {
+					sent, stored = sent+len(list), stored+len(slices.Compact(slices.Sorted(slices.Values(list))))
+				}
+				expect.Equal(t, "samples", stored, scrapes*tt.histograms*10)
+				expect.Equal(t, "samples that were sent twice", sent-stored, 0)
 			})
-			s.latency = 100 * time.Millisecond
-			d, scrapes := withDefaults(), 3+tt.scrapesInOutage
-			d.QueueConfig.MaxSamplesPerSend, d.Compression = tt.samplesPerSend, "snappy"
-			for n := range scrapes {
-				if n == map[bool]int{true: scrapes - 1}[tt.isRegrouped] {
-					c.lead(c.egress(d))
-				}
-				c.scrapeBothForms(tt.histograms, tt.shards)
-				time.Sleep(15 * time.Second)
-			}
-			c.drained(t, "lts")
-			sent, stored := 0, 0
-			for _, list := range got {
-				sent, stored = sent+len(list), stored+len(slices.Compact(slices.Sorted(slices.Values(list))))
-			}
-			expect.Equal(t, "samples", stored, scrapes*tt.histograms*10)
-			expect.Equal(t, "samples that were sent twice", sent-stored, 0)
-		})
+		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/highlander-io/highlander/internal/wire"
 )
 
-// classicSize is the size of a 1.0 piece whose histograms with custom buckets are sent as classic series. The piece
+// classicSize is the size of a piece whose histograms with custom buckets are sent as classic series. The piece
 // itself keeps the histograms, so that each counts as one sample, and is never divided. Only Request.Sent converts them.
 type classicSize struct {
 	isConverted bool // false: the piece has nothing to convert, and the other fields are not used
@@ -26,16 +26,24 @@ type classicSize struct {
 var errTooManyBuckets = fmt.Errorf("a histogram with custom buckets takes more than %d bytes as classic series",
 	wire.WrittenOutMax)
 
-// SendsClassic reports whether the destination gets custom buckets as classic series. A storage that reads 2.0 keeps
-// them as they are, so the 1.0 batches of a refill must not be converted for it.
+// SendsClassic reports whether the destination gets only remote write 1.0, and so custom buckets as classic series. A
+// storage that reads 2.0 keeps them as they are, so the 1.0 batches of a refill must not be converted for it.
 func (f *Filter) SendsClassic() bool {
 	return f.Protocol == wire.V1 || f.IsOnlyV1.Load() || f.RefusesV2 != nil && f.RefusesV2()
+}
+
+// convertsAlways reports whether the configuration rules out native custom buckets, so that nothing is inferred.
+func (f *Filter) convertsAlways() bool { return f.WithoutCustomBuckets || f.WithoutHistograms }
+
+// mayConvertIn reports whether requests in a protocol can have converted histograms.
+func (f *Filter) mayConvertIn(p wire.Protocol) bool {
+	return f.convertsAlways() || p == wire.V1 && f.SendsClassic()
 }
 
 // mayBecomeClassic reports whether a batch may have custom buckets to convert, or their stale markers or exemplars.
 // A source that sends them by 1.0 itself, as the OpenTelemetry Collector can, usually has a storage that reads them.
 func (f *Filter) mayBecomeClassic(b *backlog.Batch) bool {
-	if f.ProtocolFor(b.Protocol) != wire.V1 || !f.SendsClassic() {
+	if !f.mayConvertIn(f.ProtocolFor(b.Protocol)) {
 		return false
 	}
 	isRefill := b.Late != nil && b.Source == ""
@@ -45,36 +53,36 @@ func (f *Filter) mayBecomeClassic(b *backlog.Batch) bool {
 	return f.layouts.find(b.Group) != nil
 }
 
-// cannotKeepNative reports whether custom buckets are known to be lost unless they are converted.
+// cannotKeepNative reports whether custom buckets are unwanted, or known to be lost unless they are converted.
 func (f *Filter) cannotKeepNative() bool {
-	return f.WithoutHistograms || f.IsVictoriaMetrics != nil && f.IsVictoriaMetrics()
+	return f.convertsAlways() || f.IsVictoriaMetrics != nil && f.IsVictoriaMetrics()
 }
 
 // MayBeMisread reports whether a request has histograms that are sent as they are, and would be converted for
 // VictoriaMetrics if they have custom buckets.
 func (f *Filter) MayBeMisread(r *Request) bool {
 	isNative := func(p Piece) bool { return p.Counts.Histograms > 0 && p.layouts == nil }
-	return r.Protocol == wire.V1 && slices.ContainsFunc(r.Pieces, isNative)
+	return r.Protocol == wire.V1 && !f.convertsAlways() && slices.ContainsFunc(r.Pieces, isNative)
 }
 
 // PrepareClassic marks a piece that has histograms to convert, and adds their classic series to its size and hashes.
 // The hashes keep these series in order if a source also sends them itself, with always_scrape_classic_histograms.
 func (f *Filter) PrepareClassic(p *Piece, protocol wire.Protocol) {
-	if protocol != wire.V1 || !f.SendsClassic() {
+	if !f.mayConvertIn(protocol) {
 		return
 	}
 	if p.layouts = f.layouts.find(p.Account.Group); p.layouts != nil {
 		p.Hashes = slices.Clip(p.Hashes)
-		p.measureClassic(&p.Hashes)
+		p.measureClassic(protocol, &p.Hashes)
 	}
 }
 
 // measureClassic sets p.classic, and appends the hashes of the classic series unless hashes is nil. A piece that cannot
 // be read is marked too, so that Request.Sent reports the error.
-func (p *Piece) measureClassic(hashes *[]uint64) {
+func (p *Piece) measureClassic(protocol wire.Protocol, hashes *[]uint64) {
 	c := newConverter(p.layouts, nil)
 	defer c.release()
-	size, err := c.measure(p.Body, hashes)
+	size, err := c.measure(p.Body, protocol, hashes)
 	p.classic = size
 	p.classic.isConverted = size.isConverted || err != nil
 }
@@ -93,36 +101,43 @@ func (r *Request) Sent(receipt Receipt) (body []byte, samples uint64, err error)
 		return body, r.Counts().Samples(), err
 	}
 	var good []Piece
-	var blocks [][]byte
+	var bodies [][]byte
 	for _, p := range r.Pieces {
-		converted, n, err := p.sent(receipt)
+		converted, n, err := p.sent(r.Protocol, receipt)
 		if err != nil {
 			p.Account.DropUnsendable(p.Counts.Samples(), err)
 			continue
 		}
 		good = append(good, p)
-		blocks = append(blocks, converted...)
+		if converted != nil {
+			bodies = append(bodies, converted)
+		}
 		samples += n
 	}
 	r.Pieces = good
-	body, err = wire.MergeV1(nil, blocks...)
+	body, err = merge(r.Protocol, bodies)
 	return body, samples, err
 }
 
-// sent returns Snappy blocks that together are what the destination gets of the piece.
-func (p *Piece) sent(receipt Receipt) (blocks [][]byte, samples uint64, err error) {
+// sent returns the Snappy body that the destination gets of the piece, or nil if nothing is left of it.
+func (p *Piece) sent(protocol wire.Protocol, receipt Receipt) (body []byte, samples uint64, err error) {
 	if p.Account.IsLate { // it fills a hole that the other form has too
 		receipt = nil
 	}
 	if p.layouts == nil || !p.classic.isConverted && receipt == nil {
-		return [][]byte{p.Body}, p.Counts.Samples(), nil
+		return p.Body, p.Counts.Samples(), nil
 	}
 	c := newConverter(p.layouts, receipt)
 	defer c.release()
-	return c.convert(p.Body)
+	blocks, samples, err := c.convert(p.Body, protocol)
+	if err != nil || len(blocks) == 0 {
+		return nil, 0, err
+	}
+	body, err = merge(wire.V1, blocks) // it only joins the blocks
+	return body, samples, err
 }
 
-// prepareClassic remembers the bounds of the decoded 1.0 batch, and removes the histograms that the destination cannot
+// prepareClassic remembers the bounds of the decoded batch, and removes the histograms that the destination cannot
 // get: those with too many buckets, and with send_native_histograms: false the markers that end no classic series.
 func (d *Decoder) prepareClassic(b *backlog.Batch, dropped *Tally) error {
 	f := d.filter
@@ -163,7 +178,7 @@ func (d *Decoder) removeOversized(dropped *Tally) error {
 	return err
 }
 
-// sendableSeries lists the series of a 1.0 body whose classic series have at most wire.WrittenOutMax bytes of labels.
+// sendableSeries lists the series of a body whose classic series have at most wire.WrittenOutMax bytes of labels.
 func sendableSeries(body *wire.Request) []int32 {
 	list := make([]int32, 0, len(body.Series))
 	for i := range body.Series {
@@ -241,7 +256,7 @@ func (l *layouts) historyOf(body *wire.Request, i int) history {
 	return l.series[body.WrittenHash(i)]
 }
 
-// record notes the changes in a 1.0 body. batchTime is when its batch came into the log.
+// record notes the changes in a body. batchTime is when its batch came into the log.
 func (l *layouts) record(body *wire.Request, batchTime int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

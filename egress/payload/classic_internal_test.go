@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
+	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
 	"github.com/highlander-io/highlander/internal/wire"
 	"github.com/highlander-io/highlander/test/expect"
@@ -36,17 +37,19 @@ func marshal(list ...prompb.TimeSeries) []byte {
 }
 
 // classicPiece prepares a body as the planner does. It returns false for a body that the log cannot have.
-func classicPiece(raw []byte) (Piece, bool) {
+func classicPiece(raw []byte) (Piece, bool) { return classicPieceIn(wire.V1, raw) }
+
+func classicPieceIn(protocol wire.Protocol, raw []byte) (Piece, bool) {
 	body := wire.Request{}
-	if body.Scan(raw, wire.V1, wire.Labels{}) != nil || body.Rewrite || len(sendableSeries(&body)) < len(body.Series) {
+	if body.Scan(raw, protocol, wire.Labels{}) != nil || body.Rewrite || len(sendableSeries(&body)) < len(body.Series) {
 		return Piece{}, false
 	}
-	f, p := Filter{Protocol: wire.V1}, Piece{Account: &Account{}}
+	f, p := Filter{Protocol: protocol, WithoutCustomBuckets: true}, Piece{Account: &Account{}}
 	p.Part = wire.Part{Body: wire.Compress(nil, raw), Counts: body.Counts}
 	if l := f.layouts.findFor(p.Account.Group, &body); l != nil {
 		l.record(&body, 1)
 	}
-	f.PrepareClassic(&p, wire.V1)
+	f.PrepareClassic(&p, protocol)
 	return p, true
 }
 
@@ -104,12 +107,82 @@ func FuzzClassicSeries(f *testing.F) {
 			expect.Equal(t, "has custom buckets", scanned.HasCustomBuckets(i), false)
 		}
 		expect.Equal(t, "exemplars", exemplars, int(p.Counts.Exemplars))
+		checkSameInVersion2(t, raw)
 		for _, s := range in.Timeseries {
 			for _, want := range convertedByPrometheus(t, &s) {
 				expect.Equal(t, want, got[want], true)
 			}
 		}
 	})
+}
+
+// checkSameInVersion2 converts a body's custom buckets in 2.0, and compares the samples with those of the same body in 1.0.
+func checkSameInVersion2(t *testing.T, raw []byte) {
+	v2, err := wire.ToV2(nil, raw)
+	p, isValid := classicPieceIn(wire.V2, v2)
+	if err != nil || !isValid {
+		return
+	}
+	v1, isValid := classicPiece(expect.Value(wire.ToV1(nil, v2)))
+	if !isValid {
+		return
+	}
+	body, samples, err := (&Request{Protocol: wire.V2, Pieces: []Piece{p}}).Sent(nil)
+	expect.NoError(t, err, p.Account.Damage)
+	expect.Equal(t, "planned samples in 2.0", p.Size().Samples, samples)
+	scanned, converted, err := Scan(body, wire.V2)
+	expect.NoError(t, err, new(writev2.Request).Unmarshal(converted))
+	expect.Equal(t, "2.0 is within the planned size", len(converted) <= p.Size().Decoded, true)
+	expect.Equal(t, "2.0 has invalid series or labels out of order", scanned.Rewrite, false)
+	body, _, err = (&Request{Protocol: wire.V1, Pieces: []Piece{v1}}).Sent(nil)
+	expect.NoError(t, err)
+	want, _, err := Scan(body, wire.V1)
+	expect.NoError(t, err)
+	expect.Equal(t, "samples in 2.0", listSamples(scanned), listSamples(want))
+}
+
+func listSamples(body *wire.Request) string {
+	var text strings.Builder
+	for i := range body.Series {
+		for _, s := range body.AppendReadings(nil, i) {
+			fmt.Fprintln(&text, body.WrittenHash(i), s.Time, math.Float64bits(s.Value))
+		}
+	}
+	return text.String()
+}
+
+func TestClassicSeriesOfVersion2KeepMetadataStartTimesAndExemplars(t *testing.T) {
+	symbols := writev2.NewSymbolTable()
+	metadata := writev2.Metadata{Type: writev2.Metadata_METRIC_TYPE_HISTOGRAM, HelpRef: symbols.Symbolize("help")}
+	in := writev2.Request{Timeseries: []writev2.TimeSeries{{
+		LabelsRefs: symbols.SymbolizeLabels(labels.FromStrings("__name__", "h", "job", "le", "pod", "p"), nil), Metadata: metadata,
+		Histograms: []writev2.Histogram{writev2.FromIntHistogram(7, 9, customBuckets(9, 1).ToIntHistogram())},
+		Exemplars:  []writev2.Exemplar{{LabelsRefs: symbols.SymbolizeLabels(labels.FromStrings("trace", "t"), nil), Value: 5}},
+	}, {
+		LabelsRefs: symbols.SymbolizeLabels(labels.FromStrings("__name__", "up"), nil),
+		Samples:    []writev2.Sample{{Value: 1, Timestamp: 9, StartTimestamp: 8}},
+	}}}
+	in.Symbols = symbols.Symbols()
+	p, _ := classicPieceIn(wire.V2, expect.Value(in.Marshal()))
+	body, _, err := (&Request{Protocol: wire.V2, Pieces: []Piece{p}}).Sent(nil)
+	var out writev2.Request
+	expect.NoError(t, err, out.Unmarshal(expect.Value(wire.Decompress(nil, body, decodedMax))))
+	got := ""
+	for _, s := range out.Timeseries {
+		got += fmt.Sprintf("%s %v from %d, %s %q", expect.Value(s.ToLabels(&labels.ScratchBuilder{}, out.Symbols)),
+			s.Samples[0].Value, s.Samples[0].StartTimestamp, s.Metadata.Type, out.Symbols[s.Metadata.HelpRef])
+		for _, e := range s.Exemplars {
+			got += " # " + out.Symbols[e.LabelsRefs[1]]
+		}
+		got += "\n"
+	}
+	expect.Equal(t, "series", got, `{__name__="h_bucket", job="le", le="0.0", pod="p"} 3 from 7, METRIC_TYPE_HISTOGRAM "help"
+{__name__="h_bucket", job="le", le="+Inf", pod="p"} 6 from 7, METRIC_TYPE_HISTOGRAM "help" # t
+{__name__="h_count", job="le", pod="p"} 6 from 7, METRIC_TYPE_HISTOGRAM "help"
+{__name__="h_sum", job="le", pod="p"} 9 from 7, METRIC_TYPE_HISTOGRAM "help"
+{__name__="up"} 1 from 8, METRIC_TYPE_UNSPECIFIED ""
+`)
+	expect.Equal(t, "distinct symbols", len(slices.Compact(slices.Sorted(slices.Values(out.Symbols)))), len(out.Symbols))
 }
 
 func describe(name labels.Labels, at int64, v float64) string {
@@ -157,7 +230,7 @@ func BenchmarkClassicSeries(b *testing.B) {
 	p, _ := classicPiece(marshal(list...))
 	for b.Loop() {
 		p.Hashes = p.Hashes[:0]
-		p.measureClassic(&p.Hashes)
+		p.measureClassic(wire.V1, &p.Hashes)
 		_, _, err := (&Request{Protocol: wire.V1, Pieces: []Piece{p}}).Sent(Receipt{})
 		expect.NoError(b, err)
 	}

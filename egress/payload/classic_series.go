@@ -22,6 +22,8 @@ const (
 	knownBucketsMax, pooledBytesMax = 1 << 12, 8 << 20
 	// The most that a float sample, and the tag and length of a series, add to a 1.0 body.
 	sampleBytesMax, seriesBytesMax = 22, 6
+	// In 2.0 they may also have a start timestamp and metadata. The labels, written out, bound their references.
+	startBytesMax, metadataBytesMax = 11, 25
 )
 
 // converter replaces histograms with custom buckets by classic series, as Prometheus' convert_nhcb_to_classic does. A
@@ -38,21 +40,18 @@ type converter struct {
 	native     classicSeries // what is not converted
 	ended      map[ending]bool
 
-	// These are for one series of the body.
-	used   []*classicSeries
-	labels wire.ClassicLabels
+	used   []*classicSeries // for one series of the body
+	writer wire.ClassicWriter
 
-	labelList     []wire.Label
-	values        []float64
-	series, block []byte
-	compressed    []byte
+	values            []float64
+	block, compressed []byte
 }
 
 // classicSeries collects one of the series that are sent for a series of the body.
 type classicSeries struct {
 	suffix, le string
 	isUsed     bool
-	samples    []sample
+	samples    []wire.Float
 	fields     []byte // encoded exemplars, and samples that are not converted
 	unchanged  uint64 // the number of samples in fields
 }
@@ -61,11 +60,6 @@ type classicSeries struct {
 type ending struct {
 	series uint64
 	time   int64
-}
-
-type sample struct {
-	time  int64
-	value float64
 }
 
 var staleMarker = math.Float64frombits(value.StaleNaN)
@@ -86,25 +80,31 @@ func newConverter(l *layouts, receipt Receipt) *converter {
 
 func (c *converter) release() {
 	c.layouts, c.receipt, c.ended = nil, nil, nil
+	c.writer.Reset(nil)
 	if len(c.buckets) <= knownBucketsMax && cap(c.raw)+cap(c.block) <= pooledBytesMax {
 		converters.Put(c)
 	}
 }
 
-func (c *converter) read(body []byte) (err error) {
+func (c *converter) read(body []byte, p wire.Protocol) (err error) {
 	if c.raw, err = wire.Decompress(c.raw, body, decodedMax); err != nil {
 		return err
 	}
-	return scanBody(&c.body, c.raw, wire.V1)
+	c.writer.Reset(&c.body)
+	return scanBody(&c.body, c.raw, p)
 }
 
 // measure returns the size of a Snappy body after the conversion, without computing any value. It appends the hashes of
 // the classic series unless hashes is nil.
-func (c *converter) measure(body []byte, hashes *[]uint64) (size classicSize, _ error) {
-	if err := c.read(body); err != nil {
+func (c *converter) measure(body []byte, p wire.Protocol, hashes *[]uint64) (size classicSize, _ error) {
+	if err := c.read(body, p); err != nil {
 		return size, err
 	}
 	size.decoded = len(c.raw)
+	perSample, perSeries := sampleBytesMax, seriesBytesMax
+	if p == wire.V2 {
+		perSample, perSeries = perSample+startBytesMax, perSeries+metadataBytesMax
+	}
 	for i := range c.body.Series {
 		h, isConverted := c.historyOf(i)
 		if !isConverted {
@@ -117,11 +117,11 @@ func (c *converter) measure(body []byte, hashes *[]uint64) (size classicSize, _ 
 		size.isConverted = true
 		size.decoded -= c.body.Size(i)
 		for _, s := range c.used {
-			c.series = c.labels.Append(c.series[:0], s.suffix, s.le)
-			size.decoded += seriesBytesMax + len(c.series) + len(s.fields) + sampleBytesMax*len(s.samples)
+			name := c.writer.LabelsV1(s.suffix, s.le)
+			size.decoded += perSeries + len(name) + len(s.fields) + perSample*len(s.samples)
 			size.samples += uint64(len(s.samples)) + s.unchanged
 			if hashes != nil {
-				*hashes = append(*hashes, xxh3.Hash(c.series))
+				*hashes = append(*hashes, xxh3.Hash(name))
 			}
 		}
 	}
@@ -129,16 +129,14 @@ func (c *converter) measure(body []byte, hashes *[]uint64) (size classicSize, _ 
 }
 
 // convert returns Snappy blocks that together are the converted body, and the number of samples in them.
-func (c *converter) convert(body []byte) (blocks [][]byte, samples uint64, _ error) {
-	if err := c.read(body); err != nil {
+func (c *converter) convert(body []byte, p wire.Protocol) (blocks [][]byte, samples uint64, _ error) {
+	if err := c.read(body, p); err != nil {
 		return nil, 0, err
 	}
 	c.block = c.block[:0]
 	flush := func(from int) {
 		if len(c.block) >= from {
-			c.compressed = wire.Compress(c.compressed, c.block)
-			blocks = append(blocks, slices.Clone(c.compressed))
-			c.block = c.block[:0]
+			blocks = append(blocks, c.takeBlock())
 		}
 	}
 	unchangedUpTo := 0 // the series before it are not in c.block until a later one changes
@@ -161,7 +159,7 @@ func (c *converter) convert(body []byte) (blocks [][]byte, samples uint64, _ err
 		for _, s := range c.used {
 			if copies.mayExist && s != &c.native {
 				isCopy := copies.of(classicHash(s.suffix, s.le))
-				s.samples = slices.DeleteFunc(s.samples, func(one sample) bool { return isCopy(one.time, value.IsStaleNaN(one.value)) })
+				s.samples = slices.DeleteFunc(s.samples, func(one wire.Float) bool { return isCopy(one.Time, value.IsStaleNaN(one.Value)) })
 			}
 			samples += c.write(s)
 			flush(blockBytes)
@@ -175,21 +173,27 @@ func (c *converter) convert(body []byte) (blocks [][]byte, samples uint64, _ err
 	}
 	c.block = c.body.AppendOthers(c.block)
 	flush(1)
+	if c.block = c.writer.AppendSymbols(c.block); len(c.block) > 0 && len(blocks) > 0 {
+		blocks = slices.Insert(blocks, 0, c.takeBlock())
+	}
 	return blocks, samples, nil
 }
 
-// write appends a series to the block unless it is empty, and returns the number of its samples.
+// takeBlock returns the compressed block, and begins the next one.
+func (c *converter) takeBlock() []byte {
+	c.compressed = wire.Compress(c.compressed, c.block)
+	c.block = c.block[:0]
+	return slices.Clone(c.compressed)
+}
+
+// write appends a series to the block unless it is empty, and returns the number of its samples. In 2.0, a series with
+// only exemplars counts as empty, because receivers refuse it.
 func (c *converter) write(s *classicSeries) uint64 {
-	if len(s.samples)+len(s.fields) == 0 {
-		return 0
+	samples := uint64(len(s.samples)) + s.unchanged
+	if samples > 0 || len(s.fields) > 0 && c.body.Protocol == wire.V1 {
+		c.block = c.writer.AppendSeries(c.block, s.suffix, s.le, s.samples, s.fields)
 	}
-	c.series = c.labels.Append(c.series[:0], s.suffix, s.le)
-	for _, one := range s.samples {
-		c.series = wire.AppendSampleV1(c.series, one.time, one.value)
-	}
-	c.series = append(c.series, s.fields...)
-	c.block = wire.AppendSeriesV1(c.block, c.series)
-	return uint64(len(s.samples)) + s.unchanged
+	return samples
 }
 
 // historyOf returns the history of series i, and reports whether the series has or has had custom buckets.
@@ -204,8 +208,7 @@ func (c *converter) begin(i int) {
 		s.isUsed, s.samples, s.fields, s.unchanged = false, s.samples[:0], s.fields[:0], 0
 	}
 	c.used = c.used[:0]
-	c.labelList = c.body.Labels(i, c.labelList[:0])
-	c.labels.Reset(c.labelList)
+	c.writer.Begin(i)
 }
 
 // keepExcept collects series i as it is, without the samples that are copies.
@@ -235,7 +238,7 @@ func (c *converter) expand(i int, h history, withValues bool) (err error) {
 		before := h.before(l.Time)
 		if !l.IsCustom {
 			if before.isClassic && c.isFirstEnding(i, l.Time) {
-				c.add(l.Time, before.bounds, nil)
+				c.add(wire.Float{Time: l.Time}, before.bounds, nil)
 			}
 			if !before.isClassic || !l.IsStale {
 				c.keep(l)
@@ -249,7 +252,7 @@ func (c *converter) expand(i int, h history, withValues bool) (err error) {
 			}
 			values = c.values
 		}
-		c.add(l.Time, l.Bounds, values)
+		c.add(wire.Float{Time: l.Time, Start: l.Start}, l.Bounds, values)
 		if before.isClassic && !slices.Equal(before.bounds, l.Bounds) && c.isFirstEnding(i, l.Time) {
 			c.endOthers(l.Time, before.bounds, l.Bounds)
 		}
@@ -259,7 +262,7 @@ func (c *converter) expand(i int, h history, withValues bool) (err error) {
 	}
 	if c.body.Series[i].Counts.Floats > 0 { // a marker that came as a float may lie between two histograms
 		for _, s := range c.used {
-			slices.SortStableFunc(s.samples, func(a, b sample) int { return cmp.Compare(a.time, b.time) })
+			slices.SortStableFunc(s.samples, func(a, b wire.Float) int { return cmp.Compare(a.Time, b.Time) })
 		}
 	}
 	for e := range c.body.Exemplars(i) {
@@ -283,14 +286,14 @@ func (c *converter) isFirstEnding(i int, ms int64) bool {
 	return true
 }
 
-// add gives a sample to each classic series of a histogram: a value of wire.Request.ClassicValues, or a stale marker if
-// values is nil.
-func (c *converter) add(ms int64, bounds, values []float64) {
+// add gives a sample with the times of one to each classic series of a histogram: a value of
+// wire.Request.ClassicValues, or a stale marker if values is nil.
+func (c *converter) add(one wire.Float, bounds, values []float64) {
 	n := 0
 	addNext := func(s *classicSeries) {
-		one := sample{ms, staleMarker}
+		one.Value = staleMarker
 		if values != nil {
-			one.value = values[n]
+			one.Value = values[n]
 		}
 		s.samples = append(s.samples, one)
 		n++
@@ -308,7 +311,7 @@ func (c *converter) endOthers(ms int64, before, now []float64) {
 	for _, bound := range before {
 		if _, continues := slices.BinarySearch(now, bound); !continues {
 			s := c.bucket(bound)
-			s.samples = append(s.samples, sample{ms, staleMarker})
+			s.samples = append(s.samples, wire.Float{Time: ms, Value: staleMarker})
 		}
 	}
 }

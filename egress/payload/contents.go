@@ -171,7 +171,7 @@ func (c *Contents) take(sel wire.Selection) Piece {
 	raw, counts := c.body.Select(nil, sel)
 	p.Part = wire.Part{Body: slices.Clone(wire.Compress(nil, raw)), Counts: counts}
 	if p.classic.isConverted {
-		p.measureClassic(nil)
+		p.measureClassic(c.body.Protocol, nil)
 	}
 	return p
 }

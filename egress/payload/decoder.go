@@ -41,6 +41,8 @@ type Filter struct {
 	HandoverEnd func(destination string) int64
 
 	WithoutExemplars, WithoutHistograms, WithoutMetadata bool
+	// WithoutCustomBuckets makes these histograms classic series for any storage, in both protocols.
+	WithoutCustomBuckets bool
 
 	layouts groupLayouts
 }
@@ -180,7 +182,7 @@ func (d *Decoder) Decode(b *backlog.Batch) (dropped Tally, err error) {
 	} else if d.raw, err = b.Decompress(d.raw); err == nil {
 		err = scanBody(&d.body, d.raw, b.Protocol)
 	}
-	if err == nil && d.body.Protocol == wire.V1 && d.filter.mayBecomeClassic(b) {
+	if err == nil && d.filter.mayBecomeClassic(b) {
 		err = d.prepareClassic(b, &dropped)
 	}
 	if err != nil {

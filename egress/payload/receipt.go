@@ -135,7 +135,7 @@ func (c copies) of(series uint64) func(ms int64, isStale bool) bool {
 	}
 }
 
-// add notes series i of a 1.0 body, and returns its copies. A nil receipt finds none.
+// add notes series i of a body, and returns its copies. A nil receipt finds none.
 func (r Receipt) add(l *layouts, body *wire.Request, i int, isConverted bool) copies {
 	if r == nil {
 		return copies{}

@@ -148,14 +148,19 @@ func (r *Request) Shape() Shape {
 
 // Body returns one Snappy body with all pieces of the request. For remote write 1.0 it decodes nothing.
 func (r *Request) Body() ([]byte, error) {
-	if len(r.Pieces) == 1 {
-		return r.Pieces[0].Body, nil
-	}
 	bodies := make([][]byte, len(r.Pieces))
 	for i := range r.Pieces {
 		bodies[i] = r.Pieces[i].Body
 	}
-	if r.Protocol == wire.V1 {
+	return merge(r.Protocol, bodies)
+}
+
+// merge joins Snappy bodies. Without any, the result decodes to nothing.
+func merge(p wire.Protocol, bodies [][]byte) ([]byte, error) {
+	switch {
+	case len(bodies) == 1:
+		return bodies[0], nil
+	case p == wire.V1 || len(bodies) == 0:
 		return wire.MergeV1(nil, bodies...)
 	}
 	return wire.MergeV2(nil, bodies...)
@@ -227,7 +232,7 @@ func (f *Filter) RequestFor(l *fsm.DeadLetter) (*Request, error) {
 		}
 		p.Body = wire.Compress(nil, raw)
 	}
-	if protocol == wire.V1 && f.SendsClassic() {
+	if f.mayConvertIn(protocol) {
 		body, _, err := Scan(p.Body, protocol)
 		if err != nil {
 			return nil, err
@@ -236,7 +241,7 @@ func (f *Filter) RequestFor(l *fsm.DeadLetter) (*Request, error) {
 			return nil, errTooManyBuckets
 		}
 		p.layouts = cmp.Or(f.layouts.find(l.Group), &layouts{}) // a letter does not show how its source sends
-		p.measureClassic(nil)
+		p.measureClassic(protocol, nil)
 	}
 	return &Request{l.Group.Tenant, protocol, []Piece{p}}, nil
 }

@@ -177,7 +177,6 @@ func (w *writer) writeAsV2(r *Request, i int) {
 
 // appendHistogramOfV1 copies the fields that a histogram has in both protocols.
 func appendHistogramOfV1(dst []byte, f *fields) []byte {
-	const fieldStartTimestamp = 17
 	for in := f.nested(); in.next(); {
 		if in.num < fieldStartTimestamp {
 			dst = append(dst, in.b[in.head:in.end]...)

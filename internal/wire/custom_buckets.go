@@ -1,17 +1,16 @@
 package wire
 
 import (
-	"encoding/binary"
 	"iter"
 	"math"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/histogram"
 )
 
 // Layout describes the buckets of a sample or histogram.
 type Layout struct {
 	Time     int64
+	Start    int64 // the start timestamp of custom buckets in 2.0, or zero
 	IsStale  bool
 	IsCustom bool      // it is a native histogram with custom buckets
 	Bounds   []float64 // of the custom buckets; valid until the Request reads the next histogram
@@ -36,6 +35,11 @@ func (r *Request) layoutOf(f *fields, k seriesField) Layout {
 		r.scanner.histogram.read(f, r.Protocol)
 		l.IsCustom = true
 		l.Bounds = r.scanner.histogram.custom
+		for in := f.nested(); r.Protocol == V2 && in.next(); {
+			if in.num == fieldStartTimestamp {
+				l.Start = int64(in.value)
+			}
+		}
 	}
 	return l
 }
@@ -109,59 +113,4 @@ func hasCustomSchema(f *fields) bool {
 		}
 	}
 	return histogram.IsCustomBucketsSchema(schema)
-}
-
-// ClassicLabels writes the labels of the classic series of one histogram, in remote write 1.0. It encodes the labels
-// that they share only once.
-type ClassicLabels struct {
-	metric                string
-	shared                []byte // all labels but the name
-	nameAt, leFrom, leEnd int    // the places of the name and of le in shared
-	text                  []byte
-}
-
-// Reset begins a histogram with these labels, which must be in order.
-func (c *ClassicLabels) Reset(labels []Label) {
-	*c = ClassicLabels{shared: c.shared[:0], text: c.text}
-	for _, l := range labels {
-		if l.Name == metricName {
-			c.metric, c.nameAt = l.Value, len(c.shared)
-			continue
-		}
-		c.shared = appendLabel(c.shared, l)
-		if l.Name < model.BucketLabel {
-			c.leFrom = len(c.shared)
-		}
-		if l.Name <= model.BucketLabel {
-			c.leEnd = len(c.shared)
-		}
-	}
-}
-
-// Append appends the labels of the series with a suffix to its name. le is empty unless the series is a bucket.
-func (c *ClassicLabels) Append(dst []byte, suffix, le string) []byte {
-	c.text = append(append(c.text[:0], c.metric...), suffix...)
-	dst = appendLabel(append(dst, c.shared[:c.nameAt]...), Label{metricName, stringView(c.text)})
-	if le == "" {
-		return append(dst, c.shared[c.nameAt:]...)
-	}
-	dst = appendLabel(append(dst, c.shared[c.nameAt:max(c.nameAt, c.leFrom)]...), Label{model.BucketLabel, le})
-	return append(dst, c.shared[max(c.nameAt, c.leEnd):]...)
-}
-
-// AppendSampleV1 appends a float sample as a field of a 1.0 series.
-func AppendSampleV1(dst []byte, ms int64, value float64) []byte {
-	dst = append(dst, 2<<3|typeBytes, 0)
-	from := len(dst)
-	if bits := math.Float64bits(value); bits != 0 {
-		dst = binary.LittleEndian.AppendUint64(append(dst, 1<<3|typeFixed64), bits)
-	}
-	dst = appendNumber(dst, 2, uint64(ms))
-	dst[from-1] = byte(len(dst) - from)
-	return dst
-}
-
-// AppendSeriesV1 appends a series with these encoded fields to a 1.0 body.
-func AppendSeriesV1(dst, fields []byte) []byte {
-	return append(appendTag(dst, requestSeriesV1, len(fields)), fields...)
 }

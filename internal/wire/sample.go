@@ -18,6 +18,8 @@ const (
 	histogramsV2    = 3
 	exemplarsV2     = 4
 	fieldMetadataV2 = 5
+
+	fieldStartTimestamp = 17 // of a histogram in 2.0
 )
 
 // seriesField says what a field of a series holds.

@@ -112,7 +112,7 @@ func renamed(sets []labels.Labels, suffix string) (originals map[uint64]labels.L
 	return originals, withSuffix
 }
 
-// A node delivers a native histogram with custom buckets as a classic histogram whenever it sends remote write 1.0. Its
+// A node delivers a native histogram with custom buckets as a classic histogram to some storages. Its
 // configuration does not show when that was, so either form counts as stored. A refill sends the native form, and the
 // node converts it as it does live samples, after the destination's rules have seen its native name.
 
