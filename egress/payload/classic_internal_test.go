@@ -68,7 +68,7 @@ func TestRepeatedMarkerEndsTheClassicSeriesOnce(t *testing.T) {
 	expect.Equal(t, "samples of a histogram and its markers", classicSamples(1), 2*1003)
 }
 
-// FuzzClassicSeries compares the conversion with that of Prometheus, and with the size and the hashes that were planned.
+// FuzzClassicSeries compares the conversion with that of Prometheus, with the planned size, and with the limits.
 func FuzzClassicSeries(f *testing.F) {
 	float := customBuckets(3, 2)
 	float = prompb.FromFloatHistogram(3, float.ToFloatHistogram())
@@ -81,13 +81,29 @@ func FuzzClassicSeries(f *testing.F) {
 		prompb.TimeSeries{Labels: ended.Labels[1:2], Samples: []prompb.Sample{{Timestamp: 1, Value: 1}}},
 		histogramSeries(labels.FromStrings("__name__", "g"), customBuckets(-1, 1), prompb.Histogram{Timestamp: 2}),
 	))
+	many := histogramSeries(labels.FromStrings("__name__", "h"), customBuckets(1, 100))
+	markers := prompb.TimeSeries{Labels: many.Labels, Samples: slices.Repeat([]prompb.Sample{{Timestamp: 2, Value: staleMarker}}, 100)}
+	f.Add(marshal(many, markers))
+	for i := range int64(100) { // they precede their histogram in the body
+		many.Samples = append(many.Samples, prompb.Sample{Timestamp: 2 + i})
+	}
+	f.Add(marshal(many))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		p, isValid := classicPiece(raw)
 		if !isValid || !p.classic.isConverted {
 			return
 		}
 		r := Request{Protocol: wire.V1, Pieces: []Piece{p}}
-		body, samples, err := r.Sent(nil)
+		samplesMax, bytesMax := classicLimits(p.Body)
+		if size := p.Size(); size.Samples > samplesMax || size.Decoded > bytesMax {
+			t.Fatalf("%d samples in %d bytes are planned, want at most %d in %d", size.Samples, size.Decoded, samplesMax, bytesMax)
+		}
+		var body []byte
+		var samples uint64
+		var err error
+		if n, most := expect.Allocated(func() { body, samples, err = r.Sent(nil) }), 1<<20+256*len(raw)+8*bytesMax; n > most {
+			t.Fatalf("%d bytes were allocated, want at most %d", n, most)
+		}
 		expect.NoError(t, err, p.Account.Damage)
 		scanned, converted, err := Scan(body, wire.V1)
 		expect.NoError(t, err)
@@ -114,6 +130,28 @@ func FuzzClassicSeries(f *testing.F) {
 			}
 		}
 	})
+}
+
+// classicLimits returns the most that a 1.0 body may become. A histogram gives each of its classic series a value, and
+// is ended at most once. Each sample or exemplar may need a series of its own.
+func classicLimits(stored []byte) (samples uint64, bytes int) {
+	const seriesBytes = 100 // besides the labels: a suffix, le, and a sample
+	body, raw, _ := Scan(stored, wire.V1)
+	longest := 0
+	for i := range body.Series {
+		labelBytes := 0
+		for _, l := range body.Labels(i, nil) {
+			labelBytes += len(l.Name) + len(l.Value) + 12
+		}
+		longest = max(longest, labelBytes)
+		for l := range body.Layouts(i) {
+			samples++
+			if l.IsCustom {
+				samples += 2 * uint64(len(l.Bounds)+3)
+			}
+		}
+	}
+	return samples, len(raw) + (int(samples)+int(body.Counts.Exemplars))*(longest+seriesBytes)
 }
 
 // checkSameInVersion2 converts a body's custom buckets in 2.0, and compares the samples with those of the same body in 1.0.

@@ -56,10 +56,10 @@ type classicSeries struct {
 	unchanged  uint64 // the number of samples in fields
 }
 
-// ending is a time at which the body ends classic series of a histogram.
+// ending identifies a change of a histogram whose classic series the body has ended.
 type ending struct {
 	series uint64
-	time   int64
+	from   int64
 }
 
 var staleMarker = math.Float64frombits(value.StaleNaN)
@@ -237,7 +237,7 @@ func (c *converter) expand(i int, h history, withValues bool) (err error) {
 	for l := range c.body.Layouts(i) {
 		before := h.before(l.Time)
 		if !l.IsCustom {
-			if before.isClassic && c.isFirstEnding(i, l.Time) {
+			if before.isClassic && c.isFirstEnding(i, before) {
 				c.add(wire.Float{Time: l.Time}, before.bounds, nil)
 			}
 			if !before.isClassic || !l.IsStale {
@@ -253,7 +253,7 @@ func (c *converter) expand(i int, h history, withValues bool) (err error) {
 			values = c.values
 		}
 		c.add(wire.Float{Time: l.Time, Start: l.Start}, l.Bounds, values)
-		if before.isClassic && !slices.Equal(before.bounds, l.Bounds) && c.isFirstEnding(i, l.Time) {
+		if before.isClassic && !slices.Equal(before.bounds, l.Bounds) && c.isFirstEnding(i, before) {
 			c.endOthers(l.Time, before.bounds, l.Bounds)
 		}
 		if hasExemplars && !l.IsStale {
@@ -272,10 +272,10 @@ func (c *converter) expand(i int, h history, withValues bool) (err error) {
 	return nil
 }
 
-// isFirstEnding reports whether no earlier sample of the body has ended classic series of series i at that time. Each
-// repeat, of a few bytes, would otherwise become a marker for every bucket.
-func (c *converter) isFirstEnding(i int, ms int64) bool {
-	key := ending{c.body.WrittenHash(i), ms}
+// isFirstEnding reports whether no earlier sample of the body has ended the classic series that series i has had since a
+// change. Each further sample, of a few bytes, would otherwise become a marker for every bucket.
+func (c *converter) isFirstEnding(i int, ended change) bool {
+	key := ending{c.body.WrittenHash(i), ended.from}
 	if c.ended[key] {
 		return false
 	}

@@ -1,6 +1,9 @@
 package wire
 
-import "strings"
+import (
+	"fmt"
+	"strings"
+)
 
 // ToV1 converts a decoded 2.0 body into a decoded 1.0 body, in dst's memory. It leaves out start timestamps and unknown fields, which 1.0
 // does not have, and series and exemplars that Scan rejects. The metadata of series becomes metadata of metric families, one entry for each
@@ -116,6 +119,9 @@ func metricFamilyOf(name string, kind uint64) string {
 // ToV2 converts a decoded 1.0 body into a decoded 2.0 body, in dst's memory. It leaves out what 2.0 has no place for:
 // the metadata of metric families, unknown fields, and exemplars whose series has no sample in the body. It also leaves
 // out the series that Scan rejects.
+//
+// A series repeats its labels each time that its samples change between floats and histograms. The error wraps
+// ErrTooLarge if the result would therefore exceed WrittenOutMax plus WrittenOutFactor times the size of rawV1.
 func ToV2(dst, rawV1 []byte) ([]byte, error) {
 	m := mergers.Get().(*merger)
 	defer m.release()
@@ -126,9 +132,11 @@ func ToV2(dst, rawV1 []byte) ([]byte, error) {
 	hasExemplars := r.Counts.Exemplars > 0
 	w := &r.writer
 	w.reset()
+	most := WrittenOutMax + WrittenOutFactor*len(rawV1)
 	for i := range r.Series {
-		if r.isWritten(i) {
-			w.writeAsV2(r, i)
+		if r.isWritten(i) && !w.writeAsV2(r, i, most) {
+			w.clearIndex()
+			return nil, fmt.Errorf("%w: %d bytes take more than %d in remote write 2.0", ErrTooLarge, len(rawV1), most)
 		}
 	}
 	dst = w.finishBody(dst, V2)
@@ -144,8 +152,8 @@ func ToV2(dst, rawV1 []byte) ([]byte, error) {
 }
 
 // writeAsV2 writes series i of a 1.0 body. A 2.0 series cannot have both floats and histograms, so a new series begins
-// wherever the kind changes. The last one gets the exemplars.
-func (w *writer) writeAsV2(r *Request, i int) {
+// wherever the kind changes. The last one gets the exemplars. It returns false once the body has more than most bytes.
+func (w *writer) writeAsV2(r *Request, i, most int) bool {
 	s, from, kind := &r.Series[i], len(w.series), unknownField
 	w.writeNewLabels(V2, w.sortedLabels(r, i))
 	f := r.fieldsOf(s)
@@ -155,7 +163,9 @@ func (w *writer) writeAsV2(r *Request, i int) {
 			continue
 		}
 		if kind != unknownField && k != kind {
-			w.endSeries(V2, from)
+			if w.endSeries(V2, from); w.bodyBytes() > most {
+				return false
+			}
 			from = len(w.series)
 			w.writeNewLabels(V2, w.sortedLabels(r, i))
 		}
@@ -173,6 +183,7 @@ func (w *writer) writeAsV2(r *Request, i int) {
 		}
 	}
 	w.endSeries(V2, from)
+	return w.bodyBytes() <= most
 }
 
 // appendHistogramOfV1 copies the fields that a histogram has in both protocols.

@@ -1,6 +1,8 @@
 package wire_test
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"math"
 	"strings"
@@ -55,13 +57,24 @@ func TestToV2WritesOnlySeriesThatVersion2Allows(t *testing.T) {
 }
 
 // FuzzToV2 converts a 1.0 body to 2.0 and back. Every sample of a valid series must keep its labels, time and value.
+// The result and the memory for it must stay within the limit.
 func FuzzToV2(f *testing.F) {
 	for _, raw := range seeds(wire.V1) {
 		f.Add(raw)
 	}
+	f.Add(alternatingSeries(2000, 3000))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		want, err := listSamples(raw, wire.V1)
-		converted, convertErr := wire.ToV2(nil, raw)
+		var converted []byte
+		var convertErr error
+		most := wire.WrittenOutMax + wire.WrittenOutFactor*len(raw)
+		memory := expect.Allocated(func() { converted, convertErr = wire.ToV2(nil, raw) })
+		if len(converted) > most || memory > 16*most {
+			t.Fatalf("%d bytes became %d and allocated %d, want at most %d and %d", len(raw), len(converted), memory, most, 16*most)
+		}
+		if errors.Is(convertErr, wire.ErrTooLarge) && strings.Count(want, "\n")*len(raw) > most {
+			return // each sample may need its own copy of the labels
+		}
 		expect.Equal(t, "the body is refused", convertErr != nil, err != nil)
 		if err != nil {
 			return
@@ -74,6 +87,17 @@ func FuzzToV2(f *testing.F) {
 		expect.NoError(t, err)
 		expect.Equal(t, "samples back in 1.0", got, want)
 	})
+}
+
+// alternatingSeries returns a 1.0 body with one series, whose floats and histograms take turns.
+func alternatingSeries(labels, turns int) []byte {
+	s := prompb.TimeSeries{Labels: []prompb.Label{{Name: "__name__", Value: "a"}}}
+	for i := range labels {
+		s.Labels = append(s.Labels, prompb.Label{Name: fmt.Sprintf("l%04d", i), Value: "v"})
+	}
+	const fieldSeries, fieldSample, fieldHistogram = 1, 2, 4
+	turn := append(bytesField(fieldSample, nil), bytesField(fieldHistogram, nil)...)
+	return bytesField(fieldSeries, append(expect.Value(s.Marshal()), bytes.Repeat(turn, turns)...))
 }
 
 // listSamples describes the samples of each valid series, in the order of the body.

@@ -3,7 +3,6 @@ package wire_test
 import (
 	"bytes"
 	"fmt"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -100,15 +99,6 @@ func FuzzCost(f *testing.F) {
 	})
 }
 
-// allocated returns how many bytes a function allocates, also those that are freed again.
-func allocated(fn func()) int {
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	fn()
-	runtime.ReadMemStats(&after)
-	return int(after.TotalAlloc - before.TotalAlloc)
-}
-
 // readFactor is up to how many times its decoded size a body takes in memory while it is read. An empty series has two bytes and is
 // remembered by a hundred.
 const readFactor = 128
@@ -122,7 +112,7 @@ func checkCost(t *testing.T, raw []byte, p wire.Protocol) {
 	const some = 1 << 20
 	within := func(what string, most int, fn func() error) (err error) {
 		t.Helper()
-		if n := allocated(func() { err = fn() }); n > most {
+		if n := expect.Allocated(func() { err = fn() }); n > most {
 			t.Fatalf("%s: %d bytes were allocated for a body of %d, want at most %d", what, n, len(raw), most)
 		}
 		return err
@@ -178,7 +168,7 @@ func TestPartsOfManySymbols(t *testing.T) {
 	symbolsEnd := len(hostileBody(nil, wire.V2))
 	raw = slices.Insert(raw, symbolsEnd, bytes.Repeat(bytesField(numSymbols, nil), 1<<20)...)
 	r := scanned(t, raw, wire.V2, pairs)
-	if n := allocated(func() {
+	if n := expect.Allocated(func() {
 		for range parts {
 			if _, err := r.Parts([]int32{0}, false, 0); err != nil {
 				t.Fatal(err)

@@ -24,7 +24,7 @@ func fuzzBody(f *testing.F, p wire.Protocol) {
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		// WIRE-7: the buffers grow with the size of the body, not with lengths that it declares.
 		var r wire.Request
-		if got := allocated(func() { _ = r.Scan(raw, p, pairs) }); got > 64<<10+512*len(raw) {
+		if got := expect.Allocated(func() { _ = r.Scan(raw, p, pairs) }); got > 64<<10+512*len(raw) {
 			t.Fatalf("WIRE-7: %d bytes were allocated for a body of %d", got, len(raw))
 		}
 		checkBody(t, raw, p)
@@ -71,7 +71,7 @@ func FuzzBlocks(f *testing.F) {
 		for _, body := range [][]byte{one, two} {
 			var raw []byte
 			var err error
-			if got := allocated(func() { raw, err = wire.Decompress(nil, body, limit) }); got > 64<<10+2*wire.PerByteMax*len(body) {
+			if got := expect.Allocated(func() { raw, err = wire.Decompress(nil, body, limit) }); got > 64<<10+2*wire.PerByteMax*len(body) {
 				t.Fatalf("WIRE-7: %d bytes were allocated for a block of %d", got, len(body))
 			}
 			if n, err := snappy.DecodedLen(body); err == nil && n > 64*limit {

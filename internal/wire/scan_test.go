@@ -57,7 +57,7 @@ func TestSeriesTooLong(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			raw := []byte(encoded(&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{c.ts}}))
 			var r *wire.Request
-			memory := allocated(func() { r = scanned(t, raw, wire.V1, wire.Labels{}) })
+			memory := expect.Allocated(func() { r = scanned(t, raw, wire.V1, wire.Labels{}) })
 			if s := r.Series[0]; s.Reason != c.reason || memory > 64<<10 { // the buckets would take 2 MiB
 				t.Fatalf("%q (%s) with %d bytes of memory, expected %q, and no bucket in memory", s.Reason, s.Detail, memory, c.reason)
 			}
