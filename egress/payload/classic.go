@@ -32,13 +32,13 @@ func (f *Filter) SendsClassic() bool {
 	return f.Protocol == wire.V1 || f.IsOnlyV1.Load() || f.RefusesV2 != nil && f.RefusesV2()
 }
 
-// convertsAlways reports whether the configuration rules out native custom buckets, so that nothing is inferred.
-func (f *Filter) convertsAlways() bool { return f.WithoutCustomBuckets || f.WithoutHistograms }
-
 // mayConvertIn reports whether requests in a protocol can have converted histograms.
 func (f *Filter) mayConvertIn(p wire.Protocol) bool {
-	return f.convertsAlways() || p == wire.V1 && f.SendsClassic()
+	return f.WithoutCustomBuckets || p == wire.V1 && (f.WithoutHistograms || f.SendsClassic())
 }
+
+// rulesOutNative reports whether the configuration forbids native custom buckets, so that nothing is inferred.
+func (f *Filter) rulesOutNative() bool { return f.WithoutCustomBuckets || f.WithoutHistograms }
 
 // mayBecomeClassic reports whether a batch may have custom buckets to convert, or their stale markers or exemplars.
 // A source that sends them by 1.0 itself, as the OpenTelemetry Collector can, usually has a storage that reads them.
@@ -55,14 +55,14 @@ func (f *Filter) mayBecomeClassic(b *backlog.Batch) bool {
 
 // cannotKeepNative reports whether custom buckets are unwanted, or known to be lost unless they are converted.
 func (f *Filter) cannotKeepNative() bool {
-	return f.convertsAlways() || f.IsVictoriaMetrics != nil && f.IsVictoriaMetrics()
+	return f.rulesOutNative() || f.IsVictoriaMetrics != nil && f.IsVictoriaMetrics()
 }
 
 // MayBeMisread reports whether a request has histograms that are sent as they are, and would be converted for
 // VictoriaMetrics if they have custom buckets.
 func (f *Filter) MayBeMisread(r *Request) bool {
 	isNative := func(p Piece) bool { return p.Counts.Histograms > 0 && p.layouts == nil }
-	return r.Protocol == wire.V1 && !f.convertsAlways() && slices.ContainsFunc(r.Pieces, isNative)
+	return r.Protocol == wire.V1 && !f.rulesOutNative() && slices.ContainsFunc(r.Pieces, isNative)
 }
 
 // PrepareClassic marks a piece that has histograms to convert, and adds their classic series to its size and hashes.

@@ -56,7 +56,11 @@ func TestCustomBucketsCountAsStoredInEitherForm(t *testing.T) {
 
 // The destination gets the classic series even without send_native_histograms.
 func TestHoleInAConvertedHistogramIsRefilledOnce(t *testing.T) {
-	for _, sendsNative := range []bool{true, false} {
+	for _, to := range []replicas.Destination{
+		{SendNativeHistograms: new(true)},
+		{SendNativeHistograms: new(false)},
+		{SendNativeHistograms: new(false), ProtobufMessage: config.MessageV2, ConvertNHCBToClassic: true},
+	} {
 		w := newWorldWithCustomBuckets(t, true, func(minutes int64) string {
 			if 20 <= minutes && minutes < 25 {
 				return ""
@@ -64,7 +68,8 @@ func TestHoleInAConvertedHistogramIsRefilledOnce(t *testing.T) {
 			return nhcbMetric + "_count"
 		})
 		w.options.Node = replicas.DefaultNode("lts")
-		w.options.Node.Destination.SendNativeHistograms = &sendsNative
+		to.Name = "lts"
+		w.options.Node.Destination = to
 		expect.Equal(t, "the missing samples", w.refill().Before.CountMissing(), 20)
 		expect.Equal(t, "the result of the next run", w.refill().Before.Result, verify.Complete)
 		expect.Equal(t, "the sent samples", len(w.sent), 20)

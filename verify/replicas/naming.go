@@ -130,14 +130,15 @@ func (s *Server) NewRead(p compare.Period, matchers ...*labels.Matcher) fetch.Re
 	if fetch.Matches(labels.EmptyLabels(), own) {
 		own = append(own, fetch.HasName)
 	}
-	sendsV2 := s.entry.ProtobufMessage == config.MessageV2 // a node never drops custom buckets, but may convert them
+	becomesClassic := s.entry.ProtobufMessage == config.MessageV2 &&
+		(s.destination.ProtobufMessage != config.MessageV2 || s.destination.ConvertNHCBToClassic)
 	var onConverted func(*compare.Series)
 	if s.entry.ConvertNHCBToClassic {
 		onConverted = s.converted.add
 	}
 	return fetch.Read{
 		Period: p, Matchers: own, Histograms: isSent && isDelivered, OnCustomBuckets: onConverted,
-		CustomBuckets: !s.entry.ConvertNHCBToClassic && isSent && (isDelivered || sendsV2),
+		CustomBuckets: !s.entry.ConvertNHCBToClassic && isSent && (isDelivered || becomesClassic),
 		Name: func(read labels.Labels) (compare.Series, bool) {
 			for _, m := range matchers {
 				if isExternal(m) && !m.Matches(read.Get(m.Name)) {

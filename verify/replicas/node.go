@@ -52,6 +52,8 @@ type Destination struct {
 	TenantHeader         string      `yaml:"tenant_header"`
 	Rules                fetch.Rules `yaml:"write_relabel_configs"`
 	SendNativeHistograms *bool       `yaml:"send_native_histograms"`
+	ProtobufMessage      string      `yaml:"protobuf_message"`
+	ConvertNHCBToClassic bool        `yaml:"convert_nhcb_to_classic"`
 }
 
 // DefaultNode returns a node with the default configuration. Its replica labels are also those that
