@@ -94,8 +94,10 @@ func (w *gapWorld) checkUnattended() api.RefillReason {
 }
 
 // looksLikeAStuckShard says whether series were stored, dropped from before the gap, and are stored again right after it.
+// With a rule that drops a bucket, the histogram of a pod that starts between the side and the gap looks the same.
 func (w *gapWorld) looksLikeAStuckShard() bool {
-	return w.isFiltered && w.whole.Has(w.earlierIn.From) && w.lossIn.Has(w.earlierIn.To)
+	dropsBucket := w.earlier.apply(labels.FromStrings("le", "0.5")).IsEmpty()
+	return w.isFiltered && (w.whole.Has(w.earlierIn.From) || dropsBucket) && w.lossIn.Has(w.earlierIn.To)
 }
 
 // isKeptBeside says whether the sides of the gap show that a lost sample is wanted.
