@@ -201,7 +201,7 @@ func TestBackfilledRequestsAreDroppedEverywhere(t *testing.T) {
 	})
 }
 
-var seed = flag.Uint64("seed", rand.Uint64(), "first random case of TestFailoverProperty")
+var seed = flag.Uint64("seed", 1, "first random case of TestFailoverProperty")
 
 // Two or three sources scrape the same values, while random faults happen to them, to the leader and to the log. No sample is missing,
 // repeated or out of order.

@@ -38,6 +38,7 @@ func TestRememberedResultsAreThoseOfPrometheus(t *testing.T) {
 		}
 		return &c
 	})
+	expect.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		rules := rapid.SliceOfN(rule, 1, 5).Draw(t, "rules")
 		remembering := newRelabeller(rules)

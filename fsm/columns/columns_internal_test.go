@@ -64,6 +64,7 @@ func checkRoundTrip(t rapid.TB, message []byte) {
 }
 
 func TestEveryMessageComesBackBitForBit(t *testing.T) {
+	expect.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		message := bytes.Join(rapid.SliceOfN(rapid.Custom(drawSeries), 1, 60).Draw(t, "series"), nil)
 		checkRoundTrip(t, message)

@@ -279,6 +279,7 @@ func TestRefillTakesNoScrapeOnBothSidesOfAnother(t *testing.T) {
 // Whatever the servers and the storage lack, a refill leaves no hole that a server could fill, stores nothing twice, and
 // takes each scrape from one server.
 func TestRefillCompletesAnyStorage(t *testing.T) {
+	expect.SeedRapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(float64(rapid.IntRange(0, 149).Draw(t, "phase")) / 10)
 		period := func(name string) (from, to float64) {
