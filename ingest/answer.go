@@ -3,6 +3,7 @@ package ingest
 import (
 	"net/http"
 	"strconv"
+	"strings"
 
 	"github.com/highlander-io/highlander/ingest/route"
 	"github.com/highlander-io/highlander/internal/sitelink"
@@ -36,6 +37,20 @@ var writtenHeaders = [len(route.WrittenCounts{})]string{
 	"X-Prometheus-Remote-Write-Samples-Written",
 	"X-Prometheus-Remote-Write-Histograms-Written",
 	"X-Prometheus-Remote-Write-Exemplars-Written",
+}
+
+// setAcceptHeader tells the sender of an unsupported request what to send instead. RFC 9110 allows Accept-Encoding in a
+// 415 response only if the encoding is the cause.
+func setAcceptHeader(response, request http.Header) {
+	if !isSupportedEncoding(request) {
+		response.Set("Accept-Encoding", "snappy")
+		return
+	}
+	types := []string{mediaType, mediaType + ";proto=" + protoV1, mediaTypeV2}
+	for _, mode := range writeModes {
+		types = append(types, mediaTypeV2+";mode="+mode)
+	}
+	response.Set("Accept", strings.Join(types, ", "))
 }
 
 func writeAnswer(w http.ResponseWriter, a route.Answer, protocol wire.Protocol) {

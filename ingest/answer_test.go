@@ -111,15 +111,22 @@ func TestMediaTypes(t *testing.T) {
 			}
 		}
 		for want, types := range map[wire.Protocol][]string{
-			v1: {"", plain, "APPLICATION/X-Protobuf", " application/x-protobuf ; charset=utf-8", plain + ";", plain + ";proto=prometheus.WriteRequest"},
+			v1: {
+				"", plain, "APPLICATION/X-Protobuf", " application/x-protobuf ; charset=utf-8", plain + ";",
+				plain + ";proto=prometheus.WriteRequest", plain + ";a=b",
+			},
 			v2: {
 				mediaTypeV2, plain + "; proto=io.prometheus.write.v2.Request", plain + " ;\tPROTO=\"io.prometheus.write.v2.Request\"",
-				plain + "; a=b; proto=\"io.prometheus.write.v2.Request\"; c=d",
+				mediaTypeV2 + "; charset=utf-8", mediaTypeV2 + ";mode=none", mediaTypeV2 + ";mode=stateless",
+				plain + `; MODE="stateless-st"; proto=io.prometheus.write.v2.Request`,
 			},
 			rejected: {
 				plain + "; proto=io.prometheus.write.v3.Request", plain + "; proto=IO.prometheus.write.v2.Request", plain + "; proto=",
 				plain + "; proto=prometheus.WriteRequest; proto=io.prometheus.write.v2.Request", plain + ", application/json", plain + "|" + plain,
 				plain + "/1", "application/json", ";",
+				plain + "; a=b; proto=\"io.prometheus.write.v2.Request\"; c=d", plain + ";proto=prometheus.WriteRequest;a=b",
+				mediaTypeV2 + ";mode=unknown", mediaTypeV2 + ";mode=", mediaTypeV2 + `;mode=""`, mediaTypeV2 + ";mode=Stateless",
+				plain + ";mode=stateless", plain + ";mode=none", plain + ";proto=prometheus.WriteRequest;mode=stateless",
 			},
 		} {
 			for _, contentType := range types {
@@ -132,6 +139,28 @@ func TestMediaTypes(t *testing.T) {
 		} {
 			for _, encoding := range encodings {
 				send(want, plain, encoding)
+			}
+		}
+	})
+}
+
+func TestUnsupportedRequestIsToldWhatIsAccepted(t *testing.T) {
+	run(t, 2, func(c *cluster) {
+		for _, n := range c.nodes {
+			body := c.sample("__name__", "up")
+			w := n.post(body, set("Content-Encoding", "zstd"))
+			expect.Equal(t, "status for zstd", w.Code, http.StatusUnsupportedMediaType)
+			expect.Equal(t, "Accept-Encoding for zstd", w.Header().Get("Accept-Encoding"), "snappy")
+
+			w = n.post(body, set("Content-Type", "application/json"))
+			expect.Equal(t, "status for JSON", w.Code, http.StatusUnsupportedMediaType)
+			expect.Equal(t, "Accept-Encoding for JSON", w.Header().Get("Accept-Encoding"), "")
+			accepted := strings.Split(w.Header().Get("Accept"), ", ")
+			expect.Equal(t, "Accept names 2.0", slices.Contains(accepted, mediaTypeV2), true)
+			for _, contentType := range accepted {
+				if n.post(body, set("Content-Type", contentType)).Code == http.StatusUnsupportedMediaType {
+					t.Errorf("Accept names %q, which gets 415", contentType)
+				}
 			}
 		}
 	})
