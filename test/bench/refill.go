@@ -141,11 +141,6 @@ func highWaterMark(pid int) (bytes int64) {
 	return bytes << 10
 }
 
-func flush(s *harness.Stage, vm *harness.VictoriaMetrics) {
-	_, err := harness.Get("http://" + vm.Web + "/internal/force_flush")
-	expect.NoError(s, err)
-}
-
 func inOwnStage(s *harness.Stage, name string, run func(*harness.Stage)) {
 	if harness.OnStage(run) != 0 {
 		s.Errorf("%s failed", name)
@@ -204,7 +199,7 @@ func timeVerify(s *harness.Stage, p past, pairs string) {
 	p.write(s, vm.WriteURL(), 0, p.from, p.to)
 	meter := startQueryMeter(s, vm)
 	args := append(p.startPair(s, vm.WriteURL()), "--query-url", meter.url, "--since", p.from.Format(time.RFC3339))
-	flush(s, vm)
+	expect.NoError(s, vm.Flush())
 	cost := timeCommand(s, harness.Binary(s), append([]string{"verify"}, args...)...)
 	fmt.Printf("verify, %.0f hours of 1,000 targets with %s pairs of job and metric: %s (aims: 120 s a day, 300 MB); %s\n",
 		p.to.Sub(p.from).Hours(), pairs, cost, meter)
@@ -241,7 +236,7 @@ func timeRefill(s *harness.Stage, p past, edge time.Duration) (server string, to
 	p.write(s, write, 0, p.from, from)
 	p.write(s, write, 0, to, p.to)
 	c.WaitDrained("vm")
-	flush(s, vm)
+	expect.NoError(s, vm.Flush())
 
 	meter := startQueryMeter(s, vm)
 	before := c.Destination("vm").Samples.Delivered

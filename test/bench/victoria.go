@@ -11,8 +11,7 @@ import (
 
 // countStored returns the number of distinct samples in a VictoriaMetrics.
 func countStored(s *harness.Stage, v *harness.VictoriaMetrics) (samples int) {
-	_, err := harness.Get("http://" + v.Web + "/internal/force_flush")
-	expect.NoError(s, err)
+	expect.NoError(s, v.Flush())
 	export, err := harness.Get("http://" + v.Web + `/api/v1/export?match[]={__name__!=""}&end=4000000000`)
 	expect.NoError(s, err)
 	for line := range strings.Lines(export) {

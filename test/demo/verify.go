@@ -3,8 +3,6 @@ package main
 import (
 	"fmt"
 	"time"
-
-	"github.com/highlander-io/highlander/test/harness"
 )
 
 // unsettled is the end of the demo that verify leaves out: its samples may still be on their way.
@@ -12,7 +10,7 @@ const unsettled = "5s"
 
 // verify compares VictoriaMetrics with the databases of both servers.
 func (d *demo) verify(since time.Time) {
-	if _, err := harness.Get("http://" + d.vm.Web + "/internal/force_flush"); err != nil {
+	if err := d.vm.Flush(); err != nil {
 		d.stage.Errorf("%v", err)
 	}
 	printLine("*** highlander verify compares VictoriaMetrics with both servers")

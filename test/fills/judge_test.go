@@ -77,8 +77,7 @@ func dump(t testing.TB, dir string) database {
 // export reads all samples of VictoriaMetrics.
 func export(t testing.TB, vm *harness.VictoriaMetrics) database {
 	t.Helper()
-	_, err := harness.Get("http://" + vm.Web + "/internal/force_flush")
-	expect.NoError(t, err)
+	expect.NoError(t, vm.Flush())
 	text, err := harness.Get("http://" + vm.Web + "/api/v1/export?match[]=" + url.QueryEscape(`{job!=""}`))
 	expect.NoError(t, err)
 	d := database{}

@@ -191,6 +191,16 @@ func (v *VictoriaMetrics) Start() {
 // Stop ends the server with SIGTERM, so that it first writes its data to disk.
 func (v *VictoriaMetrics) Stop() { v.Process.Terminate(v.t) }
 
+// Flush makes all received samples visible to queries.
+func (v *VictoriaMetrics) Flush() error {
+	address := "http://" + v.Web + "/internal/force_flush"
+	status, body, err := readAnswer(patientClient.Post(address, "", nil))
+	if err != nil {
+		return err
+	}
+	return expect.ErrorUnless(status == http.StatusOK, "%s responds with %d: %s", address, status, body)
+}
+
 // WriteURL returns the URL to which highlander or Prometheus writes.
 func (v *VictoriaMetrics) WriteURL() string { return "http://" + v.Web + "/api/v1/write" }
 

@@ -46,7 +46,7 @@ func (a *scrapingAgent) reload(externalLabels, pod string) {
 
 // exportSamples returns the times of all samples that match a selector, repeats included, by the result of sortBy.
 func exportSamples(t *testing.T, v *harness.VictoriaMetrics, selector string, sortBy func(value float64) int) map[int][]int64 {
-	expect.Value(harness.Get("http://" + v.Web + "/internal/force_flush"))
+	expect.NoError(t, v.Flush())
 	times := map[int][]int64{}
 	for line := range strings.Lines(expect.Value(harness.Get("http://" + v.Web + "/api/v1/export?match[]=" + url.QueryEscape(selector)))) {
 		var series struct {

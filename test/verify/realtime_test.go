@@ -137,7 +137,7 @@ func TestGapClosesByItself(t *testing.T) {
 
 	leader := r.Leader()
 	countInGap := func(selector string) int { // without its first scrapes, which a standby may have brought
-		expect.Value(harness.Get(to.flush))
+		expect.NoError(t, to.flush())
 		return len(slices.DeleteFunc(expect.Value(to.storedTimes(selector)), func(at float64) bool { return at < died+10 || at > died+80 }))
 	}
 	expect.EventuallyWithin(t, 5*time.Minute, "the first refilled samples", func() error {

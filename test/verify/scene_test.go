@@ -113,8 +113,8 @@ func (s *scene) fillServers(onA, onB choice) {
 func (s *scene) store(server string, isWanted choice, pairs ...string) int {
 	count := s.send(s.Nodes[0].WriteURL(), server, isWanted, append(pairs, "cluster", "shop", "__replica__", "a")...)
 	s.WaitDrained("lts")
-	if s.storage.flush != "" {
-		expect.Value(harness.Get(s.storage.flush))
+	if s.storage.flush != nil {
+		expect.NoError(s.T, s.storage.flush())
 	} else { // a Querier learns only now and then what its stores have
 		s.waitStored("up", func(times []float64) bool { return len(times) > 0 })
 	}

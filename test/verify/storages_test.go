@@ -17,7 +17,7 @@ func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 // storage is a real one, with an out-of-order window of two hours.
 type storage struct {
 	write, query  string
-	flush         string // the URL that makes it show all that it has, if it needs that
+	flush         func() error // makes it show all that it has, if it needs that
 	hasHistograms bool
 	isSplitting   bool // it keeps a native histogram as its count, its sum and its buckets
 }
@@ -58,7 +58,7 @@ func startVictoriaMetrics(t *testing.T) storage { return startVictoriaMetricsWit
 
 func startVictoriaMetricsWith(t *testing.T, args ...string) storage {
 	vm := harness.StartVictoriaMetrics(t, args...)
-	return storage{write: vm.WriteURL(), query: "http://" + vm.Web, flush: "http://" + vm.Web + "/internal/force_flush"}
+	return storage{write: vm.WriteURL(), query: "http://" + vm.Web, flush: vm.Flush}
 }
 
 // startNewVictoriaMetrics starts a version that takes native histograms.
