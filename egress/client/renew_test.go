@@ -154,3 +154,60 @@ func TestOldConnectionStaysWhileHandshakesFail(t *testing.T) {
 	}
 	expect.EventuallyTrue(t, "a second handshake", func() bool { return handshakes.Load() > 1 })
 }
+
+// sendToTwoPods sends four requests a second over HTTP/2 to a name with two addresses, for a minute. It returns the
+// requests of each address, and the number of connections. handshakeTime returns how long the nth TLS handshake takes.
+func sendToTwoPods(t *testing.T, handshakeTime func(n int64) time.Duration) (requests map[string]int, connections int64) {
+	requests = map[string]int{}
+	var handshakes atomic.Int64
+	pods := map[string]*http.Transport{}
+	for _, pod := range []string{"pod-a", "pod-b"} {
+		server := httptest.NewTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			discard(w, r)
+			expect.Equal(t, "protocol", r.Proto, "HTTP/2.0")
+			requests[pod]++
+		}))
+		server.EnableHTTP2 = true
+		server.TLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+			time.Sleep(handshakeTime(handshakes.Add(1)))
+			return nil, nil
+		}}
+		pods[pod+":9090"] = server.Client().Transport.(*http.Transport)
+	}
+	c := open(t, client.Options{
+		URL: "https://storage.example:9090/write", RoundRobinDNS: true, Login: withHTTP(overHTTP2()),
+		LookUp: func(context.Context, string) ([]string, error) { return []string{"pod-a", "pod-b"}, nil },
+		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+			beforeHandshake := expect.Value(pods[address].DialTLSContext(ctx, network, address))
+			return beforeHandshake.(*tls.Conn).NetConn(), nil
+		},
+	})
+	for range 240 {
+		expect.Equal(t, "outcome", c.Send(t.Context(), request()).Outcome, client.Delivered)
+		time.Sleep(250 * time.Millisecond)
+	}
+	return requests, handshakes.Load()
+}
+
+// The first TLS handshake of a process also loads the system's CA certificates.
+func TestSlowFirstHandshakeDoesNotPinRequestsToOneAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		requests, _ := sendToTwoPods(t, func(n int64) time.Duration {
+			if n == 1 {
+				return 120 * time.Millisecond
+			}
+			return 2 * time.Millisecond
+		})
+		if min(requests["pod-a"], requests["pod-b"]) < 100 {
+			t.Errorf("requests by address: %v", requests)
+		}
+	})
+}
+
+// Through a local tunnel, only the handshake shows the distance.
+func TestFarDestinationBehindATunnelCostsOneMoreConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, connections := sendToTwoPods(t, func(int64) time.Duration { return 120 * time.Millisecond })
+		expect.Equal(t, "connections in a minute", connections, 2)
+	})
+}
