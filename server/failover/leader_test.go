@@ -32,6 +32,8 @@ type site struct {
 	otherConfig []string // the nodes whose configuration differs
 	refusal     string   // if set, a node that is cut off gets this response
 	oldNode     string   // runs release 1.9.0, which reports a refusal as passed
+	// balancer, if set, is in front of destination a. It is called for each connection.
+	balancer func(ctx context.Context, node string) (refusal string, isDenied bool, _ error)
 
 	began     time.Time
 	nodes     map[string]*failover.Node
@@ -118,6 +120,9 @@ func (m member) Status() (list []egress.Status) {
 
 func (m member) ProbeAccess(ctx context.Context, name, _ string) (string, bool, error) {
 	m.writes.Add(1)
+	if m.balancer != nil && name == "a" {
+		return m.balancer(ctx, m.name)
+	}
 	if !m.isCut(m.site, m.name, name) {
 		return "", false, nil
 	}
@@ -174,4 +179,65 @@ func TestRefusalIsADenialOnlyIfAnotherNodeIsAccepted(t *testing.T) {
 
 	s = (&site{isCut: func(*site, string, string) bool { return true }, refusal: "400", oldNode: "n3"}).run(t, time.Hour)
 	expect.Equal(t, "handovers and faults if all are refused", len(s.handovers)+len(s.faults), 0)
+}
+
+// backend responds to an empty write as failover.Delivery does.
+type backend func(ctx context.Context) (refusal string, isDenied bool, _ error)
+
+func accepting(context.Context) (string, bool, error) { return "", false, nil }
+func refusing(context.Context) (string, bool, error)  { return "HTTP 400", false, nil }
+func resetting(context.Context) (string, bool, error) {
+	return "", true, errors.New("connection reset")
+}
+func unauthorized(context.Context) (string, bool, error) { return "", true, errors.New("HTTP 401") }
+func unavailable(context.Context) (string, bool, error)  { return "", false, errors.New("HTTP 503") }
+
+func hanging(ctx context.Context) (string, bool, error) {
+	<-ctx.Done()
+	return "", true, errors.New("no response")
+}
+
+// behindBalancer returns a site whose balancer gives every third connection to broken. The nodes always connect in the
+// order of their names. working returns how the other backends treat a node.
+func behindBalancer(broken backend, working func(node string) backend) *site {
+	var connections atomic.Int64
+	return &site{
+		isCut: func(*site, string, string) bool { return false },
+		balancer: func(ctx context.Context, node string) (string, bool, error) {
+			time.Sleep(time.Duration(1+slices.Index(names, node)) * time.Millisecond)
+			if connections.Add(1)%3 == 0 {
+				return broken(ctx)
+			}
+			return working(node)(ctx)
+		},
+	}
+}
+
+func TestBrokenBackendOfABalancerIsNotBlamedOnAFollower(t *testing.T) {
+	for name, tt := range map[string]struct{ broken, working backend }{
+		"it resets connections":          {resetting, accepting},
+		"it hangs":                       {hanging, accepting},
+		"it has an old password":         {unauthorized, accepting},
+		"it refuses":                     {refusing, accepting},
+		"the others refuse empty writes": {resetting, refusing},
+	} {
+		s := behindBalancer(tt.broken, func(string) backend { return tt.working }).run(t, time.Minute)
+		if len(s.faults) > 0 {
+			t.Errorf("%s: faults: %v", name, s.faults)
+		}
+	}
+}
+
+func TestFollowerWithAWrongPasswordIsReportedDespiteABrokenBackend(t *testing.T) {
+	for name, broken := range map[string]backend{"resets": resetting, "hangs": hanging, "unavailable": unavailable} {
+		s := behindBalancer(broken, func(node string) backend {
+			if node == "n2" {
+				return unauthorized
+			}
+			return accepting
+		}).run(t, 5*time.Minute)
+		if !slices.Equal(s.faults, []failover.Fault{{Node: "n2", Destination: "a", Error: "HTTP 401"}}) {
+			t.Errorf("%s: faults: %v", name, s.faults)
+		}
+	}
 }

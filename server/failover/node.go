@@ -172,11 +172,7 @@ func (n *Node) sendEmptyWrites(ctx context.Context, q question) results {
 	var writes sync.WaitGroup
 	for name, tenant := range q.Tenants {
 		writes.Go(func() {
-			refusal, isDenied, err := n.deps.Delivery.ProbeAccess(limited, name, tenant)
-			r := result{IsPassed: true, IsAccepted: refusal == "", Refusal: refusal}
-			if err != nil {
-				r = result{IsDenied: isDenied, Error: err.Error()}
-			}
+			r := n.testAccess(limited, name, tenant)
 			mu.Lock()
 			defer mu.Unlock()
 			all[name] = r

@@ -1,0 +1,71 @@
+package failover
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// attemptsMax is the number of connections on which an empty write must fail before the node counts as denied.
+	attemptsMax = 5
+	// attemptPatience is how long an attempt may go unanswered before the next one starts. It is long, because on a
+	// thin link the attempts would slow each other down.
+	attemptPatience = writeTimeout / 2
+)
+
+// testAccess sends an empty write to a destination, and repeats it on new connections unless it is accepted.
+//
+// Suppose a TCP balancer has three backends, and one is broken. Three nodes that connect in the same order in each
+// survey would get the same backend each time, and one of them would seem to be cut off.
+func (n *Node) testAccess(ctx context.Context, name, tenant string) result {
+	var attempts sync.WaitGroup
+	defer attempts.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	finished := make(chan result, attemptsMax)
+	var failed []result
+	for started := 0; ; {
+		if started < attemptsMax && (started == 0 || ctx.Err() == nil) {
+			started++
+			attempts.Go(func() { finished <- n.sendEmptyWrite(ctx, name, tenant) })
+		}
+		if len(failed) == started {
+			return mostConclusive(failed)
+		}
+		select {
+		case <-time.After(attemptPatience):
+		case r := <-finished:
+			if r.IsAccepted {
+				return r
+			}
+			failed = append(failed, r)
+		}
+	}
+}
+
+// mostConclusive chooses among the results of attempts that were not accepted. A refusal may show that the node has
+// access. Otherwise the most frequent denial probably comes from the working backends. An error such as 503 shows
+// nothing, and must not hide a denial.
+func mostConclusive(attempts []result) result {
+	denials := map[result]int{}
+	for _, r := range attempts {
+		if r.IsPassed {
+			return r
+		}
+		if r.IsDenied {
+			denials[r]++
+		}
+	}
+	return slices.MaxFunc(attempts, func(a, b result) int { return denials[a] - denials[b] })
+}
+
+func (n *Node) sendEmptyWrite(ctx context.Context, name, tenant string) result {
+	refusal, isDenied, err := n.deps.Delivery.ProbeAccess(ctx, name, tenant)
+	if err != nil {
+		return result{IsDenied: isDenied, Error: err.Error()}
+	}
+	return result{IsPassed: true, IsAccepted: refusal == "", Refusal: refusal}
+}
