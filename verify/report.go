@@ -190,7 +190,7 @@ func byCount(counts map[string]int) []string {
 
 // Record adds the report's observations to the run that is sent to the cluster. The cluster derives the verified time
 // range and the open findings from these runs. IsEverySeries is false if the run has checked only a sample of the
-// series, or if some were ignored, left out of a gap, or skipped as converted histograms.
+// series, or if some were ignored, left out of a gap, skipped as converted histograms, or seem dropped by a mode.
 func (r *Report) Record(run *proof.Run) {
 	findings, _ := r.Span(compare.Faults...)
 	run.Result = r.Result
@@ -198,7 +198,8 @@ func (r *Report) Record(run *proof.Run) {
 	run.Findings = fsm.Period(findings)
 	run.Groups = uint64(len(compare.GroupBy(r.Groups, (*GroupReport).ID)))
 	run.LeavesOut = r.LeavesOut()
-	run.IsEverySeries = r.IsOfEverySeries() && len(r.Ignored) == 0 && !run.LeavesOut && !r.SkipsHistograms()
+	run.IsEverySeries = r.IsOfEverySeries() && len(r.Ignored) == 0 && !run.LeavesOut && !r.SkipsHistograms() &&
+		!r.HasDifference(compare.DroppedByMode)
 	for _, g := range r.Groups {
 		run.ByGroup = append(run.ByGroup, g.seen)
 	}
@@ -209,9 +210,12 @@ func (r *Report) Record(run *proof.Run) {
 
 // LeavesOut reports whether some series count as left out of a gap on purpose. These series are also missing next to
 // the gap, so a filter seems to have dropped them.
-func (r *Report) LeavesOut() bool {
+func (r *Report) LeavesOut() bool { return r.HasDifference(compare.LeftOut) }
+
+// HasDifference reports whether any group has a difference of this kind.
+func (r *Report) HasDifference(kind compare.Kind) bool {
 	return slices.ContainsFunc(r.Groups, func(g *GroupReport) bool {
-		return slices.ContainsFunc(g.Differences, func(d Finding) bool { return d.Kind == compare.LeftOut })
+		return slices.ContainsFunc(g.Differences, func(d Finding) bool { return d.Kind == kind })
 	})
 }
 

@@ -37,6 +37,7 @@ var kindTexts = map[compare.Kind]string{
 	compare.OtherLabels:   "that are stored under their earlier labels",
 	compare.Deduplicated:  "that the storage's deduplication has thinned out",
 	compare.LeftOut:       "in and around a gap, of series that are also missing next to it (--rules-unchanged sends them)",
+	compare.DroppedByMode: "of series that a server's stateless mode seems to drop (--rules-unchanged sends them)",
 	compare.JustScraped:   "with old timestamps that were scraped just now",
 	compare.Unrelated:     "from before the requested period, which verify may report as missing",
 	compare.Repeated:      "that the storage returns more than once, with the same timestamp and value",
@@ -318,6 +319,9 @@ func (r *comparison) describeCoverage(report *verify.Report) string {
 	}
 	if report.LeavesOut() {
 		return "That covers every series but those left out."
+	}
+	if report.HasDifference(compare.DroppedByMode) {
+		return "That covers every series but those that a stateless mode drops."
 	}
 	if report.SkipsHistograms() {
 		return "That covers every series but the converted histograms."

@@ -49,6 +49,25 @@ func (f *filters) findNeverStored(ctx context.Context, absences []*compare.Absen
 	return never, nil
 }
 
+// findDroppedByMode returns the absences that a server's stateless mode explains, even if the series was stored before
+// the mode was set. Such a series does not resume, while its job is stored.
+func (f *filters) findDroppedByMode(ctx context.Context, absences []*compare.Absence) ([]*compare.Absence, error) {
+	var dropped []*compare.Absence
+	for _, a := range absences {
+		if !a.Series.MayBeDroppedByMode || a.IsStoredAfter {
+			continue
+		}
+		var signs filterSigns
+		if err := f.checkWithin(ctx, a, &signs); err != nil {
+			return nil, err
+		}
+		if signs.isFiltered || signs.lacksMetric {
+			dropped = append(dropped, a)
+		}
+	}
+	return dropped, nil
+}
+
 // withoutStoredBefore removes the absences whose series has an earlier stored sample, searching as far back as the
 // servers have data. from is the start of the view.
 func (f *filters) withoutStoredBefore(ctx context.Context, absences []*compare.Absence, from int64) ([]*compare.Absence, error) {

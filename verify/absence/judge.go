@@ -143,12 +143,23 @@ func (j *Judge) Decide(ctx context.Context, v *compare.View, site *compare.Site,
 			return compare.Result{}, err
 		}
 		f := &filters{reader: j.reader, facts: j.facts, jobs: j.jobs, interval: site.Interval(), sendsUp: site.SendsUp}
+		dropped, err := f.findDroppedByMode(ctx, out.undecided(absences, v.Period))
+		if err != nil {
+			return compare.Result{}, err
+		}
+		for _, a := range dropped {
+			out.add(a, compare.Verdict{Period: a.Lacking, Kind: compare.DroppedByMode})
+		}
 		never, err := f.findNeverStored(ctx, out.undecided(absences, v.Period), v.Seen.From)
 		if err != nil {
 			return compare.Result{}, err
 		}
 		for _, a := range never {
-			out.add(a, compare.Verdict{Period: a.Lacking, Kind: compare.Absent, Reason: compare.NotStoredBefore})
+			verdict := compare.Verdict{Period: a.Lacking, Kind: compare.Absent, Reason: compare.NotStoredBefore}
+			if a.Series.MayBeDroppedByMode {
+				verdict = compare.Verdict{Period: a.Lacking, Kind: compare.DroppedByMode}
+			}
+			out.add(a, verdict)
 		}
 	}
 	if !out.areAllMissing() {

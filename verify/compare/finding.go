@@ -27,19 +27,20 @@ const (
 
 // The kinds that are not faults.
 const (
-	StandbyRules  Kind = "standby_rules"  // alerts, rule results and other series without a target, from a standby
-	StandbySeries Kind = "standby_series" // series of a shared target that the current server did not have
-	Renamed       Kind = "renamed"        // a target that the current server had under other labels
-	Buckets       Kind = "buckets"        // buckets of a target whose buckets the current server names differently
-	FailedScrape  Kind = "failed_scrape"  // up = 0 and related series, if only one server failed to scrape
-	TargetEdge    Kind = "target_edge"    // a standby's scrapes just as a target begins, ends or fails
-	OtherValues   Kind = "other_values"   // the servers have different values of a counter
-	OtherLabels   Kind = "other_labels"   // the storage has the samples under the labels that they had then
-	Deduplicated  Kind = "deduplicated"   // the storage keeps one sample of each interval, and has kept another one
-	LeftOut       Kind = "left_out"       // series of a gap that are also missing next to the gap
-	JustScraped   Kind = "just_scraped"   // the newest samples of a series with old timestamps
-	Unrelated     Kind = "unrelated"      // holes that a refill sees only because it looks back for the beginning of a loss
-	Repeated      Kind = "repeated"       // the storage shows the very same sample more than once
+	StandbyRules  Kind = "standby_rules"   // alerts, rule results and other series without a target, from a standby
+	StandbySeries Kind = "standby_series"  // series of a shared target that the current server did not have
+	Renamed       Kind = "renamed"         // a target that the current server had under other labels
+	Buckets       Kind = "buckets"         // buckets of a target whose buckets the current server names differently
+	FailedScrape  Kind = "failed_scrape"   // up = 0 and related series, if only one server failed to scrape
+	TargetEdge    Kind = "target_edge"     // a standby's scrapes just as a target begins, ends or fails
+	OtherValues   Kind = "other_values"    // the servers have different values of a counter
+	OtherLabels   Kind = "other_labels"    // the storage has the samples under the labels that they had then
+	Deduplicated  Kind = "deduplicated"    // the storage keeps one sample of each interval, and has kept another one
+	LeftOut       Kind = "left_out"        // series of a gap that are also missing next to the gap
+	DroppedByMode Kind = "dropped_by_mode" // series that a server's stateless mode seems to drop
+	JustScraped   Kind = "just_scraped"    // the newest samples of a series with old timestamps
+	Unrelated     Kind = "unrelated"       // holes that a refill sees only because it looks back for the beginning of a loss
+	Repeated      Kind = "repeated"        // the storage shows the very same sample more than once
 )
 
 // Faults lists the kinds that are faults.

@@ -35,7 +35,9 @@ type Series struct {
 	HasCustomBuckets bool
 	// MayBePushed is set if the server accepts pushed samples, and has no rule that records this metric.
 	MayBePushed bool
-	Delay       Delay
+	// MayBeDroppedByMode is set if the server has a stateless mode, and does not show whether that drops the series.
+	MayBeDroppedByMode bool
+	Delay              Delay
 
 	isScraped bool // a comparison has found its target
 }

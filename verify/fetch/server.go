@@ -23,6 +23,7 @@ import (
 type Server struct {
 	*client
 	Config ServerConfig
+	Types  MetricTypes // set by ReadRules
 	// recorded holds the metric names of the recording rules. It is nil unless pushed series can be
 	// distinguished from all others.
 	recorded map[string]bool
@@ -51,6 +52,7 @@ type RemoteWrite struct {
 	SendNativeHistograms bool   `yaml:"send_native_histograms"`
 	ConvertNHCBToClassic bool   `yaml:"convert_nhcb_to_classic"`
 	ProtobufMessage      string `yaml:"protobuf_message"`
+	Mode                 string
 }
 
 // Headers are the two keys with which an entry of remote_write sets headers.
@@ -197,9 +199,16 @@ func errPartial(warnings []string) error {
 }
 
 // ReadRules reads the server's flags and recording rules, so that MayBePushed can tell which metrics may have been
-// pushed to it. If a proxy denies access to these endpoints, that is not an error, and no metric counts as pushed.
+// pushed to it. It also sets Types. If a proxy denies access to these endpoints, that is not an error: no metric counts
+// as pushed, and no type is known.
 func (s *Server) ReadRules(ctx context.Context) error {
-	err := s.readRules(ctx)
+	if err := s.failUnlessDenied(s.readRules(ctx)); err != nil {
+		return err
+	}
+	return s.failUnlessDenied(s.readTypes(ctx))
+}
+
+func (s *Server) failUnlessDenied(err error) error {
 	refused, isRefused := errors.AsType[*statusError](err)
 	if err == nil || errors.Is(err, errNoAPI) || isRefused && refused.status < http.StatusInternalServerError {
 		return nil

@@ -93,6 +93,9 @@ type settings struct {
 	convertsNHCB bool
 	sendsNative  bool
 	message      string // protobuf_message
+	mode         string
+	features     string                      // --enable-feature; without any, the server shows neither flags nor types
+	types        map[string]model.MetricType // by family
 	external     map[string]string
 	rules        []*relabel.Config
 }

@@ -107,11 +107,24 @@ func serveServer(d *database, today settings, replica string) http.Handler {
 			ConvertsNHCB bool              `yaml:"convert_nhcb_to_classic,omitempty"`
 			SendsNative  bool              `yaml:"send_native_histograms"`
 			Message      string            `yaml:"protobuf_message,omitempty"`
+			Mode         string            `yaml:"mode,omitempty"`
 		}
-		entries := map[string][]entry{"remote_write": {{today.rules, today.convertsNHCB, today.sendsNative, today.message}}}
+		entries := map[string][]entry{"remote_write": {{today.rules, today.convertsNHCB, today.sendsNative, today.message, today.mode}}}
 		respond(w, map[string]string{"yaml": fmt.Sprintf("global: {external_labels: %s}\n%s",
 			expect.Value(json.Marshal(external.external)), expect.Value(yaml.Marshal(entries)))})
 	})
+	if today.features != "" {
+		mux.HandleFunc("/api/v1/status/flags", func(w http.ResponseWriter, _ *http.Request) {
+			respond(w, map[string]string{"enable-feature": today.features})
+		})
+		mux.HandleFunc("/api/v1/metadata", func(w http.ResponseWriter, _ *http.Request) {
+			families := map[string][]map[string]string{}
+			for name, kind := range today.types {
+				families[name] = []map[string]string{{"type": string(kind)}}
+			}
+			respond(w, families)
+		})
+	}
 	mux.HandleFunc("/api/v1/label/{name}/values", func(w http.ResponseWriter, r *http.Request) {
 		matchers, _ := config.ParseSelector(r.FormValue("match[]")) // without the parameter, all series match
 		values := map[string]bool{}

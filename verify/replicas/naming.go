@@ -27,9 +27,10 @@ type Server struct {
 	converted   convertedMetrics
 }
 
-// SeriesOf computes the labels of a series on its way to the storage. It applies the server's rules, removes the
-// replica label, and applies the destination's rules. read must already include the external labels. The result has no
-// samples, and its Labels are empty if a rule drops the series, Options.Ignored selects it, or FindMerged has found it.
+// SeriesOf computes the labels of a series on its way to the storage. It applies the server's rules and mode,
+// removes the replica label, and applies the destination's rules. read must already include the external labels. The
+// result has no samples, and its Labels are empty if a rule or the mode drops the series, Options.Ignored selects it,
+// or FindMerged has found it.
 func (s *Server) SeriesOf(read labels.Labels) compare.Series {
 	series := s.applyRules(read)
 	if len(s.group.merged) > 0 && s.group.merged[series.Sent.Hash()] {
@@ -59,6 +60,11 @@ func (s *Server) applyRules(read labels.Labels) compare.Series {
 	if !relabel.ProcessBuilder(b, s.entry.Rules...) {
 		return series
 	}
+	effect := s.effectOfMode(series.Metric(), model.MetricType(b.Get(model.MetricTypeLabel)))
+	if effect == modeDrops {
+		return series
+	}
+	series.MayBeDroppedByMode = effect == modeMayDrop
 	series.Sent = b.Del(s.group.replica...).Labels()
 	if relabel.ProcessBuilder(b, s.destination.Rules...) && b.Get(model.MetricNameLabel) != "" {
 		for name := range s.group.added {
