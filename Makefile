@@ -2,7 +2,7 @@
 # make test    needs only Go: vet, the fast tests of the product's packages, and three real nodes through an outage
 # make test-full  the same with the slow tests, which -short skips; another name for `make test SHORT=`
 # make test-integration  the other tests of every change: real peers, faults, upgrades, the simulator (installs Debian packages as root)
-# make test-release  test-full, test-integration, and the tests that need not run with every change: test/README.md lists them.
+# make test-release  test-full, test-integration, and the tests that need not run with every change.
 #              Takes two hours; its stages, such as `make test-release-faults`, can also run separately
 # make test-realtime  automatic refills and a remote site's outages, with real programs and real waiting times; takes an hour
 # make race    the fast package tests under the race detector; `make race-full` adds the slow ones

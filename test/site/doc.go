@@ -21,5 +21,8 @@
 //	unnamed_test.go   the trials with such senders
 //
 // kubernetes_test.go has trials with the defaults of kube-prometheus and kube-prometheus-stack. monitors_test.go has
-// their scrape configurations and targets.
+// their scrape configurations and targets. Debian 12's Prometheus has no track_timestamps_staleness, so that part needs
+// a newer version in HIGHLANDER_SITE_PROMETHEUS.
+//
+// All these tests need HIGHLANDER_RELEASE=1, and `make exporters`.
 package site
