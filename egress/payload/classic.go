@@ -65,6 +65,16 @@ func (f *Filter) MayBeMisread(r *Request) bool {
 	return r.Protocol == wire.V1 && !f.rulesOutNative() && slices.ContainsFunc(r.Pieces, isNative)
 }
 
+// HasCustomBuckets decodes the request, and reports whether it has a histogram with custom buckets.
+func (r *Request) HasCustomBuckets() bool {
+	for c := range r.Decode() {
+		if hasCustomBuckets(c.body) {
+			return true
+		}
+	}
+	return false
+}
+
 // PrepareClassic marks a piece that has histograms to convert, and adds their classic series to its size and hashes.
 // The hashes keep these series in order if a source also sends them itself, with always_scrape_classic_histograms.
 func (f *Filter) PrepareClassic(p *Piece, protocol wire.Protocol) {

@@ -120,22 +120,46 @@ func (s *Sender) send(r *payload.Request, out client.Request) (client.Answer, er
 		}
 	}
 	hasHeader := heedsHeader && s.Repeats.IsVictoriaMetrics()
-	isSettled := hasHeader || s.Client.AskHandshake(s.inFlight, r.Tenant)
+	for !hasHeader && !s.Client.AskHandshake(s.inFlight, r.Tenant) {
+		if a, isForRequest := s.sendWithoutHandshake(r, out); isForRequest {
+			return a, nil
+		}
+	}
 	if hasHeader && !s.knewProduct || s.Client.ShookHands() {
 		return client.Answer{}, ErrPlanAgain
 	}
-	a := s.Client.Send(s.inFlight, out)
-	if !isSettled && a.Outcome == client.Delivered {
+	return s.Client.Send(s.inFlight, out), nil
+}
+
+// sendWithoutHandshake follows a failed handshake. If r has custom buckets, an empty request goes first: if that fails
+// too, its answer stands for r, and if it is delivered, the handshake must be tried again. A refusal or a 500 may be
+// about the empty body, so r is then sent as it is.
+func (s *Sender) sendWithoutHandshake(r *payload.Request, out client.Request) (a client.Answer, isForRequest bool) {
+	if r.HasCustomBuckets() {
+		a = s.Client.Send(s.inFlight, withoutSamples(out))
+		if a.Outcome == client.Delivered {
+			s.Client.RecordDeliveredWithoutHandshake()
+			return a, false
+		}
+		if verdict.IsFailure(a) && a.Status != http.StatusInternalServerError {
+			return a, true
+		}
+	}
+	if a = s.Client.Send(s.inFlight, out); a.Outcome == client.Delivered {
 		s.Client.RecordDeliveredWithoutHandshake()
 	}
-	return a, nil
+	return a, true
+}
+
+func withoutSamples(out client.Request) client.Request {
+	out.Body, out.Samples = wire.Compress(nil, nil), 0
+	return out
 }
 
 // askWhoResponds sends an empty request in the place of r. A 500 may be about the empty body, or come from a proxy
 // whose storage returns at any moment. A float sample of r, which no storage misreads, then tells these apart.
 func (s *Sender) askWhoResponds(r *payload.Request, out client.Request) (a client.Answer, isFailing bool) {
-	out.Body, out.Samples = wire.Compress(nil, nil), 0
-	a = s.Client.Send(s.inFlight, out)
+	a = s.Client.Send(s.inFlight, withoutSamples(out))
 	if a.Status == http.StatusInternalServerError && !a.IsVictoriaMetrics {
 		if out.Body, out.Samples = firstFloatOf(r), 1; out.Body == nil {
 			return a, false
