@@ -158,8 +158,7 @@ func (c *converter) convert(body []byte, p wire.Protocol) (blocks [][]byte, samp
 		}
 		for _, s := range c.used {
 			if copies.mayExist && s != &c.native {
-				isCopy := copies.of(classicHash(s.suffix, s.le))
-				s.samples = slices.DeleteFunc(s.samples, func(one wire.Float) bool { return isCopy(one.Time, value.IsStaleNaN(one.Value)) })
+				c.removeCopies(s, copies)
 			}
 			samples += c.write(s)
 			flush(blockBytes)
@@ -177,6 +176,16 @@ func (c *converter) convert(body []byte, p wire.Protocol) (blocks [][]byte, samp
 		blocks = slices.Insert(blocks, 0, c.takeBlock())
 	}
 	return blocks, samples, nil
+}
+
+// removeCopies removes the samples that the destination has in the other form. In 2.0, exemplars need a sample, and a
+// storage accepts its newest one again.
+func (c *converter) removeCopies(s *classicSeries, copies copies) {
+	other := classicHash(s.suffix, s.le)
+	isCopy, needsSample := copies.of(other), c.body.Protocol == wire.V2 && len(s.fields) > 0
+	s.samples = slices.DeleteFunc(s.samples, func(one wire.Float) bool {
+		return isCopy(one.Time, value.IsStaleNaN(one.Value)) && (!needsSample || one.Time != copies.newestOf(other))
+	})
 }
 
 // takeBlock returns the compressed block, and begins the next one.

@@ -135,6 +135,11 @@ func (c copies) of(series uint64) func(ms int64, isStale bool) bool {
 	}
 }
 
+// newestOf returns the time of the newest value that the destination has of the other form.
+func (c copies) newestOf(series uint64) int64 {
+	return c.receipt.find(c.layouts, form{c.histogram, series}).newest()
+}
+
 // add notes series i of a body, and returns its copies. A nil receipt finds none.
 func (r Receipt) add(l *layouts, body *wire.Request, i int, isConverted bool) copies {
 	if r == nil {
