@@ -92,6 +92,9 @@ func AskStreamDedup(ctx context.Context, r *config.RemoteWrite, tenant string) s
 	return c.AskStreamDedup(ctx)
 }
 
+// ErrLimited is wrapped by the error of a ProbeAccess that gets 429.
+var ErrLimited = errors.New("rate limit")
+
 // ProbeAccess sends a write without samples to a destination, over a new connection. It works on any node. The error is
 // nil if the request has passed the storage's authentication. isDenied is true if there was no response, or if the
 // request was not allowed. Other errors, such as a 503, say nothing about this node's access.
@@ -116,6 +119,8 @@ func (e *Egress) ProbeAccess(ctx context.Context, name, tenant string) (refusal 
 		return "", false, nil
 	case client.Refused:
 		return answer.String(), false, nil
+	case client.Limited:
+		return "", false, fmt.Errorf("%w: %s", ErrLimited, answer)
 	case client.Cancelled:
 		return "", true, cmp.Or(context.Cause(ctx), context.Canceled)
 	}

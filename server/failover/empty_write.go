@@ -2,9 +2,12 @@ package failover
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/highlander-io/highlander/egress"
 )
 
 const (
@@ -15,7 +18,8 @@ const (
 	attemptPatience = writeTimeout / 2
 )
 
-// testAccess sends an empty write to a destination, and repeats it on new connections unless it is accepted.
+// testAccess sends an empty write to a destination, and repeats it on new connections unless it is accepted or
+// meets a rate limit.
 //
 // Suppose a TCP balancer has three backends, and one is broken. Three nodes that connect in the same order in each
 // survey would get the same backend each time, and one of them would seem to be cut off.
@@ -25,10 +29,10 @@ func (n *Node) testAccess(ctx context.Context, name, tenant string) result {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	finished := make(chan result, attemptsMax)
+	finished := make(chan attempt, attemptsMax)
 	var failed []result
-	for started := 0; ; {
-		if started < attemptsMax && (started == 0 || ctx.Err() == nil) {
+	for started, allowed := 0, attemptsMax; ; {
+		if started < allowed && (started == 0 || ctx.Err() == nil) {
 			started++
 			attempts.Go(func() { finished <- n.sendEmptyWrite(ctx, name, tenant) })
 		}
@@ -39,11 +43,20 @@ func (n *Node) testAccess(ctx context.Context, name, tenant string) result {
 		case <-time.After(attemptPatience):
 		case r := <-finished:
 			if r.IsAccepted {
-				return r
+				return r.result
 			}
-			failed = append(failed, r)
+			if r.isLimited {
+				allowed = started
+			}
+			failed = append(failed, r.result)
 		}
 	}
+}
+
+// attempt is the outcome of one empty write.
+type attempt struct {
+	result
+	isLimited bool
 }
 
 // mostConclusive chooses among the results of attempts that were not accepted. A refusal may show that the node has
@@ -62,10 +75,10 @@ func mostConclusive(attempts []result) result {
 	return slices.MaxFunc(attempts, func(a, b result) int { return denials[a] - denials[b] })
 }
 
-func (n *Node) sendEmptyWrite(ctx context.Context, name, tenant string) result {
+func (n *Node) sendEmptyWrite(ctx context.Context, name, tenant string) attempt {
 	refusal, isDenied, err := n.deps.Delivery.ProbeAccess(ctx, name, tenant)
 	if err != nil {
-		return result{IsDenied: isDenied, Error: err.Error()}
+		return attempt{result{IsDenied: isDenied, Error: err.Error()}, errors.Is(err, egress.ErrLimited)}
 	}
-	return result{IsPassed: true, IsAccepted: refusal == "", Refusal: refusal}
+	return attempt{result: result{IsPassed: true, IsAccepted: refusal == "", Refusal: refusal}}
 }

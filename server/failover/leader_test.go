@@ -241,3 +241,11 @@ func TestFollowerWithAWrongPasswordIsReportedDespiteABrokenBackend(t *testing.T)
 		}
 	}
 }
+
+func TestEmptyWriteIsNotRepeatedAtARateLimit(t *testing.T) {
+	writes := func(all backend) int64 {
+		return behindBalancer(all, func(string) backend { return all }).run(t, time.Minute).writes.Load()
+	}
+	limited := func(context.Context) (string, bool, error) { return "", false, egress.ErrLimited }
+	expect.Equal(t, "fewer writes than during an outage", writes(limited) < writes(unavailable)/2, true)
+}
