@@ -88,7 +88,7 @@ func doubtsOf(result compare.Result) map[string]bool {
 func (w *window) instancesBehindFilter(result compare.Result) map[string]bool {
 	instances, room := map[string]bool{}, behindFilterMax
 	for _, f := range result.Findings {
-		isFiltered := f.Kind == compare.Absent || f.Kind == compare.LeftOut
+		isFiltered := f.Kind == compare.Absent || f.Kind == compare.LeftOut || f.Kind == compare.DroppedByMode
 		if !isFiltered || instances[f.Series.Instance()] {
 			continue
 		}
