@@ -15,6 +15,8 @@ type Rules struct {
 	Backfill bool
 	// PerSource checks order and growing values (H4 and H7) for each source alone, because samples of two sources may overlap in time.
 	PerSource bool
+	// AnyOrder allows the samples of a series to arrive in any order (H4), because new samples may overtake a backlog.
+	AnyOrder bool
 	// Missing says whether an accepted sample may be missing at the storage (H1), for instance because it is a dead letter.
 	Missing func(Sample) bool
 }
@@ -69,6 +71,9 @@ type origin struct {
 func Check(h History, rules Rules) []Violation {
 	c := checker{rules: rules, origins: origins(h), heads: map[string]Sample{}, owners: map[instant]owner{}}
 	c.alone = maps.Clone(h.Alone)
+	if rules.AnyOrder {
+		h.Received = slices.SortedStableFunc(slices.Values(h.Received), func(a, b Sample) int { return cmp.Compare(a.Time, b.Time) })
+	}
 	for _, s := range h.Received {
 		c.checkReceived(s)
 	}

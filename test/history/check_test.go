@@ -1,6 +1,7 @@
 package history
 
 import (
+	"slices"
 	"testing"
 )
 
@@ -66,6 +67,11 @@ func TestCheckFindsEachPlantedViolation(t *testing.T) {
 			h.Requests = append(h.Requests, Request{Source: "b", Samples: []Sample{{"x", 200, 3202}}, Answers: []int{503, 202}})
 			insertReceived(h, 20, Sample{"x", 200, 3202})
 		}, nil},
+		{"H4 any order", Rules{AnyOrder: true}, func(h *History) { slices.Reverse(h.Received) }, nil},
+		{"H7 in any order", Rules{AnyOrder: true}, func(h *History) {
+			h.Requests = append(h.Requests, Request{Source: "a", Samples: []Sample{{"x", 200, 1}}, Answers: []int{204}})
+			insertReceived(h, 0, Sample{"x", 200, 1})
+		}, []Kind{Decreased}},
 		{"H4 a swap", Rules{}, func(h *History) {
 			h.Received[4], h.Received[6] = h.Received[6], h.Received[4]
 		}, []Kind{Order}},
