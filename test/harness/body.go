@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/golang/snappy"
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
@@ -38,6 +39,8 @@ type Point struct {
 	Labels []Label
 	Time   int64
 	Value  float64
+	// Histogram is a native histogram with custom buckets. If it is set, Value is not used.
+	Histogram *histogram.FloatHistogram
 }
 
 // NewPoint returns a sample with the present time and the value 1. The arguments are names and values of its labels in turn.
@@ -58,7 +61,13 @@ func (p Point) Sample() history.Sample {
 func EncodeV1(points []Point) []byte {
 	req := prompb.WriteRequest{Timeseries: make([]prompb.TimeSeries, len(points))}
 	for i, p := range points {
-		req.Timeseries[i] = prompb.TimeSeries{Labels: p.Labels, Samples: []prompb.Sample{{Value: p.Value, Timestamp: p.Time}}}
+		s := &req.Timeseries[i]
+		s.Labels = p.Labels
+		if p.Histogram != nil {
+			s.Histograms = []prompb.Histogram{prompb.FromFloatHistogram(p.Time, p.Histogram)}
+		} else {
+			s.Samples = []prompb.Sample{{Value: p.Value, Timestamp: p.Time}}
+		}
 	}
 	return compress(req.Marshal())
 }
@@ -72,7 +81,11 @@ func encodeV2(points []Point) []byte {
 		for _, l := range p.Labels {
 			s.LabelsRefs = append(s.LabelsRefs, symbols.Symbolize(l.Name), symbols.Symbolize(l.Value))
 		}
-		s.Samples = []writev2.Sample{{Value: p.Value, Timestamp: p.Time}}
+		if p.Histogram != nil {
+			s.Histograms = []writev2.Histogram{writev2.FromFloatHistogram(0, p.Time, p.Histogram)}
+		} else {
+			s.Samples = []writev2.Sample{{Value: p.Value, Timestamp: p.Time}}
+		}
 	}
 	req.Symbols = symbols.Symbols()
 	return compress(req.Marshal())
@@ -85,16 +98,23 @@ func compress(raw []byte, err error) []byte {
 	return snappy.Encode(nil, raw)
 }
 
-// decode returns the samples of a request body, or an error for anything that a strict storage refuses. Fake sources send no histograms and
-// exemplars, so these are errors too.
-func decode(protocol int, body []byte) (samples []history.Sample, err error) {
-	raw, err := snappy.Decode(nil, body)
-	if err != nil {
-		return nil, err
-	}
+// decode returns the points of an uncompressed request body, or an error for anything that a strict storage refuses.
+// Fake sources send no exemplars and no exponential histograms, so these are errors too.
+func decode(protocol int, raw []byte) (points []Point, err error) {
 	if protocol == 2 {
-		return decodeV2(raw)
+		points, err = decodeV2(raw)
+	} else {
+		points, err = decodeV1(raw)
 	}
+	for _, p := range points {
+		if p.Histogram != nil && (!p.Histogram.UsesCustomBuckets() || p.Histogram.Validate() != nil) {
+			return nil, fmt.Errorf("series %v has no valid custom buckets: %+v", p.Labels, *p.Histogram)
+		}
+	}
+	return points, err
+}
+
+func decodeV1(raw []byte) (points []Point, err error) {
 	var req prompb.WriteRequest
 	if err := req.Unmarshal(raw); err != nil {
 		return nil, err
@@ -103,17 +123,20 @@ func decode(protocol int, body []byte) (samples []history.Sample, err error) {
 		return nil, fmt.Errorf("%d bytes without a field of remote write 1.0", len(raw))
 	}
 	for _, ts := range req.Timeseries {
-		if len(ts.Histograms)+len(ts.Exemplars) > 0 {
-			return nil, fmt.Errorf("series %v has more than floats", ts.Labels)
+		if len(ts.Exemplars) > 0 {
+			return nil, fmt.Errorf("series %v has exemplars", ts.Labels)
 		}
 		for _, s := range ts.Samples {
-			samples = append(samples, Point{ts.Labels, s.Timestamp, s.Value}.Sample())
+			points = append(points, Point{Labels: ts.Labels, Time: s.Timestamp, Value: s.Value})
+		}
+		for _, h := range ts.Histograms {
+			points = append(points, Point{Labels: ts.Labels, Time: h.Timestamp, Histogram: h.ToFloatHistogram()})
 		}
 	}
-	return samples, nil
+	return points, nil
 }
 
-func decodeV2(raw []byte) (samples []history.Sample, err error) {
+func decodeV2(raw []byte) (points []Point, err error) {
 	var req writev2.Request
 	if err := req.Unmarshal(raw); err != nil {
 		return nil, err
@@ -126,14 +149,17 @@ func decodeV2(raw []byte) (samples []history.Sample, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if len(ts.Histograms)+len(ts.Exemplars) > 0 {
-			return nil, fmt.Errorf("series %v has more than floats", labels)
+		if len(ts.Exemplars) > 0 {
+			return nil, fmt.Errorf("series %v has exemplars", labels)
 		}
 		for _, s := range ts.Samples {
-			samples = append(samples, Point{labels, s.Timestamp, s.Value}.Sample())
+			points = append(points, Point{Labels: labels, Time: s.Timestamp, Value: s.Value})
+		}
+		for _, h := range ts.Histograms {
+			points = append(points, Point{Labels: labels, Time: h.Timestamp, Histogram: h.ToFloatHistogram()})
 		}
 	}
-	return samples, nil
+	return points, nil
 }
 
 // checkSymbols checks the symbol table of a remote write 2.0 request as the specification demands: the first symbol is empty, and no symbol

@@ -36,7 +36,7 @@ const (
 //
 // The series have the group's name as their job label, so groups do not share series at the storage. All sources of a group have a sample n
 // of each series with the time Base + n*Step. The value is 16*n plus a number for the source: 1 if its name ends in a, 2 for b. So values
-// grow with time, and tell the sources apart.
+// grow with time, and tell the sources apart. So do the buckets of its histograms, which need an identity other than ByLabels.
 type Source struct {
 	T           testing.TB
 	Log         *history.Log
@@ -46,6 +46,8 @@ type Source struct {
 	Weight      uint64                                                               // weight that the source asks for; 0: none
 	URLs        []string                                                             // where the source writes: the next URL after each failure
 	Series      int                                                                  // number of series; default 20
+	Histograms  int                                                                  // how many of the series are native histograms with custom buckets; default 0
+	BothForms   bool                                                                 // each histogram is also sent as classic series, by the next shard
 	Padding     int                                                                  // length of a random label in each series, so that few samples fill a log; default 0
 	Shards      int                                                                  // number of requests side by side, each with a part of the series; default 1
 	Base        time.Time                                                            // time of sample 0; default: the present time, rounded down to a multiple of Step
@@ -85,6 +87,9 @@ func (s *Source) setDefaults() {
 		s.T.Cleanup(s.client.CloseIdleConnections)
 		for i := range s.Series {
 			name := Label{Name: "__name__", Value: "numbered_total"}
+			if i < s.Histograms {
+				name.Value = histogramName
+			}
 			rest := []Label{{Name: "job", Value: s.Group}, {Name: "series", Value: strconv.Itoa(i)}}
 			if s.Padding > 0 {
 				rest = slices.Insert(rest, 1, Label{Name: "padding", Value: incompressibleText(i, s.Padding)})
@@ -220,18 +225,35 @@ func (s *Source) Answered() int64 { return s.Accepted.Load() + s.Standby.Load() 
 func (s *Source) Point(i, n int) Point {
 	s.setDefaults()
 	value := 16*n + int(s.Name[len(s.Name)-1]-'a') + 1
-	return Point{s.labels[i], s.Base.Add(time.Duration(n)*s.Step + s.Ahead).UnixMilli(), float64(value)}
+	p := Point{Labels: s.labels[i], Time: s.Base.Add(time.Duration(n)*s.Step + s.Ahead).UnixMilli(), Value: float64(value)}
+	if i < s.Histograms {
+		p.Histogram = numberedHistogram(p.Value)
+	}
+	return p
+}
+
+// request returns one shard's points of step n, and the samples that a storage records for them.
+func (s *Source) request(shard, n int) (points []Point, samples []history.Sample) {
+	for i := shard; i < s.Series; i += s.Shards {
+		p := s.Point(i, n)
+		points = append(points, p)
+		if p.Histogram == nil {
+			samples = append(samples, history.Sample{Series: s.texts[i], Time: p.Time, Value: p.Value})
+		} else {
+			samples = append(samples, p.Samples()...)
+		}
+	}
+	for i := (shard + 1) % s.Shards; s.BothForms && i < s.Histograms; i += s.Shards {
+		p := s.Point(i, n)
+		points = append(points, p.classic()...)
+		samples = append(samples, p.Samples()...)
+	}
+	return points, samples
 }
 
 // sendUntilAnswered sends one shard's samples of one step, again and again, until the answer is 2xx or 4xx.
 func (s *Source) sendUntilAnswered(ctx context.Context, shard, n int) {
-	var points []Point
-	var samples []history.Sample
-	for i := shard; i < s.Series; i += s.Shards {
-		p := s.Point(i, n)
-		points = append(points, p)
-		samples = append(samples, history.Sample{Series: s.texts[i], Time: p.Time, Value: p.Value})
-	}
+	points, samples := s.request(shard, n)
 	encode := EncodeV1
 	if s.Protocol == 2 {
 		encode = encodeV2
@@ -240,7 +262,7 @@ func (s *Source) sendUntilAnswered(ctx context.Context, shard, n int) {
 	sent := s.Log.Send(s.Name, samples)
 	backoff := 30 * time.Millisecond
 	for attempt := shard; ; attempt++ {
-		status := s.sendOnce(ctx, s.URLs[attempt%len(s.URLs)], body, len(points))
+		status := s.sendOnce(ctx, s.URLs[attempt%len(s.URLs)], body, points)
 		if ctx.Err() != nil {
 			sent.Answered(0)
 			return
@@ -254,7 +276,7 @@ func (s *Source) sendUntilAnswered(ctx context.Context, shard, n int) {
 }
 
 // sendOnce sends a request once, and returns the status of the answer; 0 if there is none.
-func (s *Source) sendOnce(ctx context.Context, address string, body []byte, samples int) int {
+func (s *Source) sendOnce(ctx context.Context, address string, body []byte, points []Point) int {
 	req, err := s.newRequest(ctx, address, body)
 	if err != nil {
 		panic("BUG: " + err.Error())
@@ -280,7 +302,7 @@ func (s *Source) sendOnce(ctx context.Context, address string, body []byte, samp
 	if status/100 != 2 {
 		s.lastFailure = fmt.Sprint(status, " ", answer)
 	} else if s.Protocol == 2 { // without these counts Prometheus takes a 2xx for a failure
-		for name, n := range map[string]int{samplesWritten: samples, histogramsWritten: 0, exemplarsWritten: 0} {
+		for name, n := range writtenHeaders(points) {
 			if got := resp.Header.Get(name); got != strconv.Itoa(n) {
 				s.problems = append(s.problems, fmt.Sprintf("%s is %q, want %d", name, got, n))
 			}

@@ -52,6 +52,16 @@ type Group struct {
 	}
 	Standby     struct{ Requests, Buffered, Discarded, Backfilled uint64 }
 	Switchovers []Switchover
+	Report      *SiteReport // nil unless the group is a site that has reported
+}
+
+// SiteReport is what a site has last reported to a central highlander.
+type SiteReport struct {
+	Source       string
+	At           time.Time
+	Nodes        int
+	NodesUp      int    `json:"nodes_up"`
+	BacklogBytes uint64 `json:"backlog_bytes"`
 }
 
 // SourceStatus is one source of a group.

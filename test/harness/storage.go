@@ -29,6 +29,9 @@ type Received struct {
 	Protocol int    // 1 or 2
 	Tenant   string // the header X-Scope-OrgID
 	Samples  []history.Sample
+	// Histograms is the number of native histograms. Samples has their classic series.
+	Histograms int
+	Encoding   string // the header Content-Encoding
 }
 
 // Storage is the fake long-term storage: a remote-write receiver in the test's process. It records the samples that it takes, and has
@@ -45,6 +48,7 @@ type Storage struct {
 
 	mu         sync.Mutex
 	server     *http.Server
+	dialect    Dialect
 	refuse     func(*Received) *Reply
 	hang       chan struct{} // closed by Release; nil while the storage does not hang
 	requests   []Received
@@ -179,13 +183,21 @@ func (l *Storage) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		panic(http.ErrAbortHandler) // the sender has gone
 	}
-	got := Received{Protocol: 1, Tenant: r.Header.Get("X-Scope-OrgID")}
+	got := Received{Protocol: 1, Tenant: r.Header.Get("X-Scope-OrgID"), Encoding: r.Header.Get("Content-Encoding")}
 	if strings.Contains(r.Header.Get("Content-Type"), "io.prometheus.write.v2.Request") {
 		got.Protocol = 2
 	}
-	if got.Samples, err = decode(got.Protocol, body); err == nil {
-		err = checkHeaders(got.Protocol, r.Header)
+	l.mu.Lock()
+	dialect := l.dialect
+	l.mu.Unlock()
+	if dialect.respondsUnread(w, r, got) {
+		return
 	}
+	points, err := dialect.read(got, r.Header, body)
+	for _, p := range points {
+		got.Samples = append(got.Samples, p.Samples()...)
+	}
+	got.Histograms = countHistograms(points)
 	if err != nil {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -196,7 +208,7 @@ func (l *Storage) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch reply := l.recordRequest(got); {
 	case reply == nil:
 		if got.Protocol == 2 {
-			for name, n := range map[string]int{samplesWritten: len(got.Samples), histogramsWritten: 0, exemplarsWritten: 0} {
+			for name, n := range writtenHeaders(points) {
 				w.Header().Set(name, strconv.Itoa(n))
 			}
 		}
@@ -243,14 +255,10 @@ func (l *Storage) recordRequest(got Received) (reply *Reply) {
 	return reply
 }
 
-func checkHeaders(protocol int, h http.Header) error {
-	if e := h.Get("Content-Encoding"); e != "snappy" {
-		return fmt.Errorf("Content-Encoding is %q, want snappy", e)
-	}
-	if v, want := h.Get(version), versions[protocol]; v != want {
-		return fmt.Errorf("%s is %q, want %s", version, v, want)
-	}
-	return nil
+// writtenHeaders returns the counts with which a receiver of remote write 2.0 confirms points.
+func writtenHeaders(points []Point) map[string]int {
+	histograms := countHistograms(points)
+	return map[string]int{samplesWritten: len(points) - histograms, histogramsWritten: histograms, exemplarsWritten: 0}
 }
 
 // Headers of remote write: the protocol's version, and in answers to 2.0 the number of written samples, histograms and exemplars.
