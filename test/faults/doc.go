@@ -8,13 +8,15 @@
 // Each test ends like those of package system: no acknowledged sample is lost (package history), the counters add up and are the same on
 // all nodes, and every node runs again without help.
 //
-// The nemesis (nemesis*_test.go) causes faults at random; a profile says which ones. Meanwhile operators send commands about sources to all
-// nodes and read their status, and all answers must be linearizable (package history). An acknowledged sample may be missing only if a
-// cutoff can have dropped it (history.Deduplicated). To prove that the checker finds losses, the test removes samples from the record, and
-// the checker must miss them.
+// The nemesis (nemesis*_test.go) draws a site from a seed: witnesses, a central highlander behind HAProxy, the options of each destination,
+// histograms with custom buckets, the storage's dialect and a team's tenant (nemesis_site_test.go). It then causes faults at random; a
+// profile says which ones. Meanwhile operators send commands about sources to all nodes and read their status, and all answers must be
+// linearizable (package history). An acknowledged sample may be missing only if a cutoff can have dropped it (history.Deduplicated). To
+// prove that the checker finds losses, the test removes samples from the record, and the checker must miss them.
 //
 // HIGHLANDER_SEED repeats the random decisions of a run; each run prints its seed. HIGHLANDER_SOAK=30m repeats the rounds of a test for
-// that long. Without the permission to make namespaces and mounts the tests are skipped and say why.
+// that long. HIGHLANDER_SITES=20 gives the nemesis that many consecutive seeds. A seed always has the same site, but its faults also depend
+// on which node leads. Without the permission to make namespaces and mounts the tests are skipped and say why.
 //
 // Invariants:
 //

@@ -42,6 +42,10 @@ func (n *nemesis) checkRound(o *operators) {
 	}
 	n.T.Logf("%d switchovers, calls %v, checked in %v", len(record.Changes), record.Counts(), time.Since(began))
 	n.checkMissingSamples(record)
+	if n.mayReorder() {
+		inOrder := history.Rules{Repeats: true, Backfill: true, Missing: anySample}
+		n.T.Logf("%d samples were overtaken by newer ones", len(history.Check(n.Log.History(), inOrder)))
+	}
 	if n.profile.oneLoss {
 		n.checkNoGap(guard)
 	}
@@ -50,26 +54,33 @@ func (n *nemesis) checkRound(o *operators) {
 	}
 }
 
-// checkMissingSamples explains each acknowledged sample that the storage lacks. Either a cutoff can have dropped it, and the cluster counts
-// at least as many samples as deduplicated. Or the cluster counts it as dropped for another reason.
+// checkMissingSamples explains each acknowledged sample that the storage lacks: a cutoff can have dropped it, and the cluster counts at
+// least as many samples as deduplicated.
 func (n *nemesis) checkMissingSamples(record history.Record) {
 	n.T.Helper()
 	h := n.Log.History()
 	all, unexplained := missingSamples(h, nil), missingSamples(h, history.Deduplicated(h, record, guard))
-	s := n.Status()
-	g, _ := s.Group("g")
-	d, _ := s.Destination(n.Storage.Name)
-	if explained := uint64(len(all) - len(unexplained)); explained > g.Samples.Deduplicated {
+	g, _ := n.Status().Group("g")
+	if explained := countAsCluster(all) - countAsCluster(unexplained); explained > g.Samples.Deduplicated {
 		n.T.Errorf("cutoffs can have dropped %d of the acknowledged samples that are missing, %d are counted", explained, g.Samples.Deduplicated)
 	}
-	if uint64(len(unexplained)) > d.NotDelivered() {
-		for _, v := range unexplained[:min(len(unexplained), 10)] {
-			n.T.Errorf("%v, and no cutoff can have dropped it", v)
-		}
-		n.T.Errorf("%d samples are missing that no cutoff can have dropped, %d are counted", len(unexplained), d.NotDelivered())
+	for _, v := range unexplained[:min(len(unexplained), 10)] {
+		n.T.Errorf("%v, and no cutoff can have dropped it", v)
 	}
-	n.T.Logf("%d acknowledged samples are missing, %d of them without a cutoff; counted are %+v and %+v", len(all), len(unexplained), g.Samples, d.Samples)
+	n.T.Logf("%d acknowledged samples are missing, %d of them without a cutoff; counted are %+v", len(all), len(unexplained), g.Samples)
 	n.checkRemovedSamplesAreMissed(h, record)
+}
+
+func anySample(history.Sample) bool { return true }
+
+// countAsCluster counts samples as a cluster does, for which a whole native histogram is one sample.
+func countAsCluster(list []history.Violation) (count uint64) {
+	for _, v := range list {
+		if part := harness.HistogramPart(v.Sample); part == "" || part == "_sum" {
+			count++
+		}
+	}
+	return count
 }
 
 // checkRemovedSamplesAreMissed proves that the checker can find a loss. It removes samples from the record of what arrived, and the checker

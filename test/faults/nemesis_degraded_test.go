@@ -72,7 +72,6 @@ func (n *nemesis) prepareDegradation() {
 		v.Dir += "/data" // a mount point cannot be wiped
 		v.Set("storage", "path", v.Dir)
 	}
-	n.CountedMayMiss = false
 }
 
 // degradeAndOperate degrades one or two nodes, lets an operator work on the cluster, and repairs everything.

@@ -52,6 +52,7 @@ var faults = []struct {
 		to := []string{"", "n1", "n2", "n3"}[n.rand.IntN(4)]
 		go func() { _, _, _ = sendCommand(v, "/v1/cluster/transfer-leadership", map[string]string{"node": to}) }()
 	}},
+	{"uplink down", func(n *nemesis, _ *harness.Node) { n.setUplink(Link{Cut: true}) }},
 	{"storage down", func(n *nemesis, _ *harness.Node) { n.Storage.Down() }},
 	{"storage hangs", func(n *nemesis, _ *harness.Node) { n.Storage.Hang() }},
 	{"storage refuses", func(n *nemesis, _ *harness.Node) {
@@ -79,6 +80,7 @@ var faultsAlone = []struct {
 	{"a silent", func(n *nemesis) { n.silenceSource("a") }},
 	{"b silent", func(n *nemesis) { n.silenceSource("b") }},
 	{"leader dies in a switchover", (*nemesis).killLeaderInSwitchover},
+	{"reload in an outage", (*nemesis).reloadInOutage},
 }
 
 // adminPatience is how long an operator waits for the answer to a command. A node that is paused does not answer.
@@ -97,7 +99,7 @@ func (n *nemesis) killOrPause(v *harness.Node) {
 		return
 	}
 	v.Pause()
-	n.trace = append(n.trace, fmt.Sprintf("%v paused and not killed: %s", time.Since(n.began).Round(time.Millisecond), v.ID))
+	n.note("paused and not killed: %s", v.ID)
 }
 
 // replaceNode kills a random node, gives it an empty disk, and waits until it votes again. The function beforeWipe runs while the node is
@@ -123,12 +125,19 @@ func (n *nemesis) replaceNode(beforeWipe func(*harness.Node)) {
 func (n *nemesis) leaveAndRejoin() {
 	n.waitAllVote()
 	v := n.randomVictim()
-	if n.profile.witness {
+	if n.hops[0].hasWitness {
 		v = n.Node("n3") // a full node may not leave
 	}
 	if n.hasLastCopies(v) {
 		return
 	}
+	n.leaveAndReturn(v)
+	n.waitAllVote()
+}
+
+// leaveAndReturn lets a node leave its cluster, and starts it again so that it joins.
+func (n *nemesis) leaveAndReturn(v *harness.Node) {
+	n.note("%s leaves", v.ID)
 	expect.Eventually(n.T, v.ID+" to leave", func() error { // a node may not leave while another node does not answer
 		if !v.Running() {
 			return nil
@@ -143,7 +152,6 @@ func (n *nemesis) leaveAndRejoin() {
 	v.Args = []string{"--cluster.rejoin"}
 	v.Start()
 	v.Args = nil
-	n.waitAllVote()
 }
 
 // waitAllVote waits until all nodes are ready and vote.

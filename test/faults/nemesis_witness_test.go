@@ -6,37 +6,44 @@ import (
 	"github.com/highlander-io/highlander/test/history"
 )
 
-// prepareWitness makes n3 a witness, and adds a destination that is down throughout the round. The function that it
-// returns requires that each full node still has the whole log, and then delivers it.
-func (n *nemesis) prepareWitness() (check func()) {
-	witness, at := n.Node("n3"), n.wire.Space("lts")
-	makeWitness(witness)
-	witness.Set("storage", "max_bytes", "64MiB")
-	late := harness.NewStorageAt(n.T, "late", &history.Log{}, at.AddressOf(storagePort+1), at.Listen)
-	late.Down()
-	n.SetDestinations(n.Storage.Destination(), late.Destination())
-	return func() {
-		n.StopSources()
-		n.WaitSameLog()
-		cursor := n.Destination(late.Name).Cursor
-		for _, v := range n.Nodes {
-			first := expect.Value(v.Status()).Storage.FirstIndex
-			n.T.Logf("the log of %s begins at %d, the backlog after %d", v.ID, first, cursor)
-			if isWhole := first <= cursor+1; isWhole == (v == witness) {
-				n.T.Errorf("%s has the whole backlog: %t", v.ID, isWhole)
-			}
+// makeRoomyWitness makes a node a witness with room for all that a round writes.
+func makeRoomyWitness(v *harness.Node) {
+	makeWitness(v)
+	v.Set("storage", "max_bytes", "64MiB")
+}
+
+// prepareLateStorage adds a storage that is down throughout the round.
+func (n *nemesis) prepareLateStorage() {
+	at := n.wire.Space("lts")
+	n.late = harness.NewStorageAt(n.T, "late", &history.Log{}, at.AddressOf(storagePort+1), at.Listen)
+	n.late.Down()
+}
+
+// checkWitness requires that each full node still has the late storage's whole backlog, and that the witness has
+// deleted some of it. It then starts that storage.
+func (n *nemesis) checkWitness() {
+	n.WaitSameLog()
+	cursor := n.Destination(n.late.Name).Cursor
+	for _, v := range n.Nodes {
+		first := expect.Value(v.Status()).Storage.FirstIndex
+		n.T.Logf("the log of %s begins at %d, the backlog after %d", v.ID, first, cursor)
+		if isWhole := first <= cursor+1; isWhole == (v.ID == "n3") {
+			n.T.Errorf("%s has the whole backlog: %t", v.ID, isWhole)
 		}
-		late.Up()
-		n.WaitDrained(late.Name)
-		n.WaitDrained(n.Storage.Name)
-		arrived := map[history.Sample]bool{}
-		for _, s := range late.Log.History().Received {
-			arrived[s] = true
-		}
-		for _, s := range n.Log.History().Received {
-			if !arrived[s] {
-				n.T.Fatalf("%v has not arrived from the backlog", s)
-			}
+	}
+	n.late.Up()
+}
+
+// checkLateStorage requires that the late storage has got each sample that the other storage has.
+func (n *nemesis) checkLateStorage() {
+	arrived := map[history.Sample]bool{}
+	for _, s := range n.late.Log.History().Received {
+		arrived[s] = true
+	}
+	for _, s := range n.Log.History().Received {
+		if !arrived[s] {
+			n.T.Errorf("%v has not arrived from the backlog", s)
+			return
 		}
 	}
 }

@@ -107,8 +107,13 @@ func newRig(t *testing.T, ids ...string) *rig {
 	if len(ids) == 0 {
 		ids = []string{"n1", "n2", "n3"}
 	}
-	r := &rig{seed: randomSeed(t), disks: map[*harness.Node]*Disk{}}
-	r.wire = NewWire(t, r.seed, append(slices.Clone(ids), "lts", "a", "b")...)
+	return newSeededRig(t, randomSeed(t), ids, nil)
+}
+
+// newSeededRig is newRig for a test that is already parallel and has a seed. The wire also connects otherSpaces.
+func newSeededRig(t *testing.T, seed uint64, ids, otherSpaces []string) *rig {
+	r := &rig{seed: seed, disks: map[*harness.Node]*Disk{}}
+	r.wire = NewWire(t, r.seed, slices.Concat(ids, []string{"lts", "a", "b"}, otherSpaces)...)
 	at := r.wire.Space("lts")
 	lts := harness.NewStorageAt(t, "lts", &history.Log{}, at.AddressOf(storagePort), at.Listen)
 	lts.Timeout = "5s" // a cut link gives no error, so only this timeout ends a request
@@ -173,11 +178,18 @@ func (r *rig) waitForBothSources(from int64, series int) {
 		reached := map[string]bool{}
 		for _, s := range r.Log.History().Received {
 			if s.Time >= from {
-				reached[s.Series] = true
+				reached[seriesNumber(s)] = true
 			}
 		}
 		return expect.ErrorUnless(len(reached) == series, "%d of %d series", len(reached), series)
 	})
+}
+
+// seriesNumber returns the label "series" of a fake source's sample. All classic series of a histogram share it.
+func seriesNumber(s history.Sample) string {
+	_, rest, _ := strings.Cut(s.Series, `,series="`)
+	number, _, _ := strings.Cut(rest, `"`)
+	return number
 }
 
 // pauseSource stops a source for a second and starts it again. From this pause the leader learns at once how long its sources are usually
