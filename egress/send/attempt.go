@@ -131,17 +131,15 @@ func (s *Sender) send(r *payload.Request, out client.Request) (client.Answer, er
 	return s.Client.Send(s.inFlight, out), nil
 }
 
-// sendWithoutHandshake follows a failed handshake. If r has custom buckets, an empty request goes first: if that fails
-// too, its answer stands for r, and if it is delivered, the handshake must be tried again. A refusal or a 500 may be
-// about the empty body, so r is then sent as it is.
+// sendWithoutHandshake follows a failed handshake. If r has custom buckets, a request without histograms goes first: if
+// that fails too, its answer stands for r, and if it is delivered, the handshake must be tried again.
 func (s *Sender) sendWithoutHandshake(r *payload.Request, out client.Request) (a client.Answer, isForRequest bool) {
 	if r.HasCustomBuckets() {
-		a = s.Client.Send(s.inFlight, withoutSamples(out))
-		if a.Outcome == client.Delivered {
+		switch a, isTelling := s.sendWithoutHistograms(r, out); {
+		case a.Outcome == client.Delivered:
 			s.Client.RecordDeliveredWithoutHandshake()
 			return a, false
-		}
-		if verdict.IsFailure(a) && a.Status != http.StatusInternalServerError {
+		case isTelling && verdict.IsFailure(a):
 			return a, true
 		}
 	}
@@ -149,6 +147,19 @@ func (s *Sender) sendWithoutHandshake(r *payload.Request, out client.Request) (a
 		s.Client.RecordDeliveredWithoutHandshake()
 	}
 	return a, true
+}
+
+// sendWithoutHistograms sends an empty request in the place of r. Some gateways fail all empty requests, so after a
+// status that they use, it sends a float sample of r. isTelling is false if r has none.
+func (s *Sender) sendWithoutHistograms(r *payload.Request, out client.Request) (a client.Answer, isTelling bool) {
+	a = s.Client.Send(s.inFlight, withoutSamples(out))
+	if !slices.Contains([]int{http.StatusForbidden, http.StatusInternalServerError, http.StatusBadGateway}, a.Status) {
+		return a, true
+	}
+	if out.Body, out.Samples = firstFloatOf(r), 1; out.Body == nil {
+		return a, false
+	}
+	return s.Client.Send(s.inFlight, out), true
 }
 
 func withoutSamples(out client.Request) client.Request {
