@@ -1,6 +1,7 @@
 package egress_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -82,20 +83,28 @@ func TestDividedRequestSendsEachSampleOfBothFormsOnce(t *testing.T) {
 
 // Prometheus attaches exemplars to the native form, whose samples are left out if the classic form came first.
 func TestExemplarsOfBothFormsArriveInVersion2(t *testing.T) {
-	run(t, "", func(t *testing.T) {
-		got := contents{}
-		c, _ := newRig(t, got.accept)
-		d := toV2("lts")
-		d.ConvertNHCBToClassic = true
-		c.lead(c.egress(d))
-		native, bucket := customBuckets("h", 2, 1), floatSample("h_bucket", 2, 1)
-		native.Exemplars = []prompb.Exemplar{{Value: 0.5, Timestamp: 2}}
-		bucket.Labels = append(bucket.Labels, prompb.Label{Name: "le", Value: "1.0"})
-		for _, batch := range [][]prompb.TimeSeries{{customBuckets("h", 1, 1)}, {bucket, floatSample("h_sum", 2, 9)}, {native}} {
-			c.writeAs(wire.V2, batch...)
-			c.drained(t, "lts")
-		}
-		const want = "h_bucket +Inf[2@1 2@2] h_bucket 1.0[1@1 1@2 1@2 #0.5] h_count[2@1 2@2] h_sum[9@1 9@2]"
-		expect.Equal(t, "at the storage", got.String(), want)
-	})
+	for hasEnded, want := range map[bool]string{
+		false: "[1@1 1@2 1@2 #0.5]",
+		true:  "[1@1 1@2 stale@3]", // the storage would refuse the repeat
+	} {
+		run(t, fmt.Sprint("the bucket has ended: ", hasEnded), func(t *testing.T) {
+			got := contents{}
+			c, _ := newRig(t, got.accept)
+			d := toV2("lts")
+			d.ConvertNHCBToClassic = true
+			c.lead(c.egress(d))
+			native, bucket := customBuckets("h", 2, 1), floatSample("h_bucket", 2, 1)
+			native.Exemplars = []prompb.Exemplar{{Value: 0.5, Timestamp: 2}}
+			bucket.Labels = append(bucket.Labels, prompb.Label{Name: "le", Value: "1.0"})
+			if hasEnded {
+				bucket.Samples = append(bucket.Samples, prompb.Sample{Timestamp: 3, Value: staleNaN})
+			}
+			for _, batch := range [][]prompb.TimeSeries{{customBuckets("h", 1, 1)}, {bucket, floatSample("h_sum", 2, 9)}, {native}} {
+				c.writeAs(wire.V2, batch...)
+				c.drained(t, "lts")
+			}
+			expect.Equal(t, "the bucket with the exemplar", fmt.Sprint(got["h_bucket 1.0"]), want)
+			expect.Equal(t, "a series without one", fmt.Sprint(got["h_sum"]), "[9@1 9@2]")
+		})
+	}
 }

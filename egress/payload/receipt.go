@@ -23,6 +23,9 @@ type form struct {
 	series    uint64 // hash of the suffix and le, or one of the two constants
 }
 
+// marker returns the key under which the time of the form's last stale marker is kept.
+func (f form) marker() form { return form{f.histogram, ^f.series} }
+
 const (
 	convertedForm  = iota
 	anyClassicForm // the spans of the newest classic series, so that a histogram without any needs one look-up
@@ -135,9 +138,10 @@ func (c copies) of(series uint64) func(ms int64, isStale bool) bool {
 	}
 }
 
-// newestOf returns the time of the newest value that the destination has of the other form.
+// newestOf returns the time of the newest value or stale marker that the destination has of the other form.
 func (c copies) newestOf(series uint64) int64 {
-	return c.receipt.find(c.layouts, form{c.histogram, series}).newest()
+	f := form{c.histogram, series}
+	return max(c.receipt.find(c.layouts, f).newest(), c.receipt.find(c.layouts, f.marker()).newest())
 }
 
 // add notes series i of a body, and returns its copies. A nil receipt finds none.
@@ -151,13 +155,15 @@ func (r Receipt) add(l *layouts, body *wire.Request, i int, isConverted bool) co
 	}
 	before := r.find(l, own)
 	after := before
-	for s := range body.Layouts(i) {
-		if !s.IsStale && s.IsCustom == isConverted && s.Time > after.newest() {
-			after = after.with(s.Time)
-		}
-	}
 	if r[l] == nil {
 		r[l] = map[form]spans{}
+	}
+	for s := range body.Layouts(i) {
+		if s.IsStale {
+			r[l][own.marker()] = spans(nil).with(s.Time)
+		} else if s.IsCustom == isConverted && s.Time > after.newest() {
+			after = after.with(s.Time)
+		}
 	}
 	r[l][own] = after
 	other := form{own.histogram, anyClassicForm}
