@@ -10,7 +10,10 @@ import (
 	"strings"
 )
 
-const simulatorPackage = "test/prompeer/sim"
+const (
+	simulatorPackage = "test/prompeer/sim"
+	storePackage     = "test/prompeer/store"
+)
 
 // simulator is the path of a compiled test binary of the simulator.
 type simulator string
@@ -24,8 +27,8 @@ func buildSimulators(ctx context.Context, dir, commit string) (tree, base simula
 	for _, command := range [][]string{
 		{"git", "archive", "--prefix=source/", "--output", source + ".tar", commit},
 		{"tar", "-C", dir, "-xf", source + ".tar"},
-		{"rm", "-rf", copied},
-		{"cp", "-R", simulatorPackage, copied},
+		{"rm", "-rf", copied, filepath.Join(source, storePackage)},
+		{"cp", "-R", simulatorPackage, storePackage, filepath.Dir(copied)},
 		{"go", "test", "-C", simulatorPackage, "-c", "-ldflags=-w", "-o", string(tree)},
 		{"go", "test", "-C", copied, "-c", "-ldflags=-w", "-o", string(base)},
 	} {

@@ -14,9 +14,10 @@ import (
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/test/prompeer/store"
 )
 
-func runWith(t *testing.T, name string, k kind, test func(t *testing.T, r *rig)) {
+func runWith(t *testing.T, name string, k store.Kind, test func(t *testing.T, r *rig)) {
 	t.Run(name, func(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) { test(t, newRig(t, k)) })
@@ -39,11 +40,11 @@ func TestIngesterIsDownDuringBacklog(t *testing.T) {
 	for _, scrapesInOne := range []int{1, 4} {
 		runWith(t, fmt.Sprint(scrapesInOne, " scrapes a request"), likeCortex, func(t *testing.T, r *rig) {
 			r.backlog(40, source{group: "a", series: 1000, shards: 2, scrapesInOne: scrapesInOne})
-			r.storage.isDown[1] = true
+			r.storage.Down[1].Store(1)
 			r.lead()
 			time.Sleep(12 * time.Second)
 			expect.Equal(t, "state", r.egress.Status()[0].State, egress.Retrying)
-			r.storage.change(func() { r.storage.isDown[1] = false })
+			r.storage.Down[1].Store(0)
 			if scrapesInOne == 1 {
 				r.finishWithAllDelivered()
 			}
@@ -54,7 +55,7 @@ func TestIngesterIsDownDuringBacklog(t *testing.T) {
 
 func TestSizeLimitIsLearned(t *testing.T) {
 	for _, status := range []int{413, 500, 403, 404} {
-		k := kind{heads: 2, keepsGood: true, decodedMax: 100 << 10, tooLarge: status}
+		k := store.Kind{Heads: 2, KeepsGood: true, DecodedMax: 100 << 10, TooLarge: status}
 		runWith(t, fmt.Sprint(status), k, func(t *testing.T, r *rig) {
 			r.backlog(20, source{group: "a", series: 6000, shards: 6})
 			r.lead()
@@ -66,7 +67,7 @@ func TestSizeLimitIsLearned(t *testing.T) {
 
 // A source has sent two hours in one request. Half of its series would make the other half too old.
 func TestLongRequestIsDividedByTime(t *testing.T) {
-	runWith(t, "413", kind{heads: 1, decodedMax: 100 << 10, tooLarge: 413}, func(_ *testing.T, r *rig) {
+	runWith(t, "413", store.Kind{Heads: 1, DecodedMax: 100 << 10, TooLarge: 413}, func(_ *testing.T, r *rig) {
 		r.backlog(480, source{group: "a", series: 25, shards: 1, scrapesInOne: 480})
 		r.lead()
 		r.finishWithAllDelivered()
@@ -74,17 +75,17 @@ func TestLongRequestIsDividedByTime(t *testing.T) {
 }
 
 func TestBacklogIsTooOld(t *testing.T) {
-	for name, k := range map[string]kind{
-		"all or nothing": {heads: 1}, "keeps the good samples": likeCortex, "window of 90 minutes": {heads: 1, window: 90 * time.Minute},
-		"in its own words": {heads: 1, window: 90 * time.Minute, keepsGood: true, ownWords: true},
+	for name, k := range map[string]store.Kind{
+		"all or nothing": {Heads: 1}, "keeps the good samples": likeCortex, "window of 90 minutes": {Heads: 1, Window: 90 * time.Minute},
+		"in its own words": {Heads: 1, Window: 90 * time.Minute, KeepsGood: true, OwnWords: true},
 	} {
-		k.scrapesItself, k.latency = true, 20*time.Millisecond
+		k.ScrapesItself, k.Latency = true, 20*time.Millisecond
 		runWith(t, name, k, func(t *testing.T, r *rig) {
 			r.backlog(720, source{group: "a", series: 60, shards: 2})
 			r.lead()
 			atMost(t, "time for three hours of backlog", r.drain(), time.Minute)
 			d := r.finish()
-			if _, stored := r.countMissing(); !k.ownWords && d.Dropped[egress.DroppedTooOld] < uint64(720*60-stored) {
+			if _, stored := r.countMissing(); !k.OwnWords && d.Dropped[egress.DroppedTooOld] < uint64(720*60-stored) {
 				t.Errorf("%d samples are stored, and dropped are %v", stored, d.Dropped)
 			}
 		})
@@ -106,7 +107,7 @@ func TestBadExemplarsCostNoSample(t *testing.T) {
 // 500 new series meet a limit. The old ones are stored at once, and the search takes few requests.
 func TestLimitOnSeries(t *testing.T) {
 	for name, is429 := range map[string]bool{"400": false, "429 of Mimir": true} {
-		k := kind{heads: 1, keepsGood: true, seriesLimit: 1000, limitIs429: is429, latency: 50 * time.Millisecond}
+		k := store.Kind{Heads: 1, KeepsGood: true, SeriesLimit: 1000, LimitIs429: is429, Latency: 50 * time.Millisecond}
 		runWith(t, name, k, func(t *testing.T, r *rig) {
 			r.lead()
 			for range 30 {
@@ -124,7 +125,7 @@ func TestLimitOnSeries(t *testing.T) {
 
 // The leader dies before it has moved the cursor. The repeats of one group are too old for the window.
 func TestRepeatsOfOneGroupCostNoOther(t *testing.T) {
-	runWith(t, "window of 5 minutes", kind{heads: 1, window: 5 * time.Minute, latency: 4 * time.Millisecond}, func(_ *testing.T, r *rig) {
+	runWith(t, "window of 5 minutes", store.Kind{Heads: 1, Window: 5 * time.Minute, Latency: 4 * time.Millisecond}, func(_ *testing.T, r *rig) {
 		r.backlog(60, source{group: "a", series: 100, shards: 1})
 		r.lead()
 		time.Sleep(280 * time.Millisecond)
@@ -136,7 +137,7 @@ func TestRepeatsOfOneGroupCostNoOther(t *testing.T) {
 }
 
 func TestLostResponseCostsOneRepeat(t *testing.T) {
-	runWith(t, "200 ms away", kind{heads: 1, latency: 200 * time.Millisecond}, func(t *testing.T, r *rig) {
+	runWith(t, "200 ms away", store.Kind{Heads: 1, Latency: 200 * time.Millisecond}, func(t *testing.T, r *rig) {
 		r.destination.AcceptsRepeats = config.RepeatsRefused
 		r.backlog(40, source{group: "a", series: 1000, shards: 1})
 		r.onRequest(func(n int, _ *prompb.WriteRequest) fault { return fault{losesResponse: n == 20} })
@@ -199,7 +200,7 @@ func TestFailingGroupIsNotOvertaken(t *testing.T) {
 // A source with small requests gets ahead of a distant storage unless they go side by side.
 func TestSmallRequestsKeepUp(t *testing.T) {
 	for _, window := range []time.Duration{0, time.Hour} {
-		runWith(t, fmt.Sprint("window ", window), kind{heads: 1, window: window, latency: 150 * time.Millisecond}, func(t *testing.T, r *rig) {
+		runWith(t, fmt.Sprint("window ", window), store.Kind{Heads: 1, Window: window, Latency: 150 * time.Millisecond}, func(t *testing.T, r *rig) {
 			r.destination.QueueConfig.MaxSamplesPerSend = 500
 			r.lead()
 			for range 6 {
@@ -217,7 +218,7 @@ func TestBacklogIsRegrouped(t *testing.T) {
 	for window, want := range map[time.Duration]egress.Repeats{
 		0: egress.RepeatsRefused, 5 * time.Minute: egress.RepeatsRefused, 12 * time.Hour: egress.RepeatsAccepted,
 	} {
-		runWith(t, fmt.Sprint("window ", window), kind{heads: 1, window: window, latency: time.Second}, func(t *testing.T, r *rig) {
+		runWith(t, fmt.Sprint("window ", window), store.Kind{Heads: 1, Window: window, Latency: time.Second}, func(t *testing.T, r *rig) {
 			const samples = 5000 * 60
 			r.destination.QueueConfig.MaxSamplesPerSend, r.destination.QueueConfig.MaxShards = 5000, 2
 			r.backlog(60, source{group: "a", series: 5000, shards: 3})
@@ -244,10 +245,10 @@ func TestRefusedRepeatEndsRegrouping(t *testing.T) {
 	runWith(t, "no window after all", likeCortex, func(_ *testing.T, r *rig) {
 		r.destination.AcceptsRepeats = config.RepeatsAccepted
 		r.backlog(100, source{group: "a", series: 200, shards: 2})
-		r.storage.isDown[0] = true
+		r.storage.Down[0].Store(1)
 		r.lead()
 		time.Sleep(12 * time.Second)
-		r.storage.change(func() { r.storage.isDown[0] = false })
+		r.storage.Down[0].Store(0)
 		r.finish()
 	})
 }
@@ -255,7 +256,7 @@ func TestRefusedRepeatEndsRegrouping(t *testing.T) {
 // One group is always late, and shares a storage without a window with another. Nothing may run ahead of it.
 func TestLateGroupIsNotMadeTooOld(t *testing.T) {
 	for _, late := range []time.Duration{40 * time.Minute, 55 * time.Minute} {
-		runWith(t, late.String(), kind{heads: 1, latency: 20 * time.Millisecond}, func(_ *testing.T, r *rig) {
+		runWith(t, late.String(), store.Kind{Heads: 1, Latency: 20 * time.Millisecond}, func(_ *testing.T, r *rig) {
 			const scrapes = 200
 			r.destination.QueueConfig.MaxSamplesPerSend = 50
 			for i := range scrapes {
@@ -282,7 +283,7 @@ func TestToldWindowBoundsRequests(t *testing.T) {
 		"within the window": {window: 2 * time.Hour, span: 15 * time.Minute},
 		"before the window": {window: 5 * time.Minute, span: 150 * time.Second, probesMax: 10},
 	} {
-		runWith(t, name, kind{heads: 1, window: tt.window, latency: 50 * time.Millisecond}, func(t *testing.T, r *rig) {
+		runWith(t, name, store.Kind{Heads: 1, Window: tt.window, Latency: 50 * time.Millisecond}, func(t *testing.T, r *rig) {
 			r.destination.OutOfOrderTimeWindow = configuredWindow(tt.window)
 			r.backlog(200, source{group: "a", series: series, shards: 1})
 			longest, fewest, probes := time.Duration(0), series, 0
@@ -325,7 +326,7 @@ func TestLanesDoNotOvertakeEachOther(t *testing.T) {
 func TestToldWindowThatAnotherSiteHasMoved(t *testing.T) {
 	const window = 10 * time.Minute
 	for name, keepsGood := range map[string]bool{"Prometheus": false, "Cortex": true} {
-		k := kind{heads: 1, window: window, latency: 50 * time.Millisecond, keepsGood: keepsGood, scrapesItself: true}
+		k := store.Kind{Heads: 1, Window: window, Latency: 50 * time.Millisecond, KeepsGood: keepsGood, ScrapesItself: true}
 		runWith(t, name, k, func(_ *testing.T, r *rig) {
 			r.destination.OutOfOrderTimeWindow = configuredWindow(window)
 			r.backlog(160, source{group: "a", series: 100, shards: 1})

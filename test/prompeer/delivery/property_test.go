@@ -11,20 +11,22 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/prompb"
+
+	"github.com/highlander-io/highlander/test/prompeer/store"
 )
 
 func pick[T any](r *rand.Rand, of ...T) T { return of[r.IntN(len(of))] }
 
-func randomKind(r *rand.Rand) kind {
-	k := kind{
-		heads: 1, window: pick(r, 0, 0, 5*time.Minute, 12*time.Hour), keepsGood: r.IntN(2) == 0, ownWords: r.IntN(4) == 0,
-		latency: pick(r, time.Millisecond, 50*time.Millisecond, 200*time.Millisecond),
+func randomKind(r *rand.Rand) store.Kind {
+	k := store.Kind{
+		Heads: 1, Window: pick(r, 0, 0, 5*time.Minute, 12*time.Hour), KeepsGood: r.IntN(2) == 0, OwnWords: r.IntN(4) == 0,
+		Latency: pick(r, time.Millisecond, 50*time.Millisecond, 200*time.Millisecond),
 	}
-	if k.keepsGood {
-		k.heads += r.IntN(3)
+	if k.KeepsGood {
+		k.Heads += r.IntN(3)
 	}
 	if r.IntN(3) == 0 {
-		k.decodedMax, k.tooLarge = 40<<10, pick(r, http.StatusRequestEntityTooLarge, http.StatusInternalServerError)
+		k.DecodedMax, k.TooLarge = 40<<10, pick(r, http.StatusRequestEntityTooLarge, http.StatusInternalServerError)
 	}
 	return k
 }
@@ -72,19 +74,20 @@ func runWithFaults(t *testing.T, seed uint64) {
 	r.lead()
 	next := time.Now()
 	for range 30 {
-		switch time.Sleep(time.Duration(random.ExpFloat64() * float64(20*r.storage.latency))); random.IntN(6) {
+		switch time.Sleep(time.Duration(random.ExpFloat64() * float64(20*r.storage.Latency))); random.IntN(6) {
 		case 0:
 			r.lead()
 		case 1, 2:
-			head, isDown := random.IntN(r.storage.heads), random.IntN(2) == 0
-			r.storage.change(func() { r.storage.isDown[head] = isDown })
+			r.storage.Down[random.IntN(r.storage.Heads)].Store(int32(1 - random.IntN(2)))
 		case 3:
 			time.Sleep(time.Until(next))
 			r.scrape(sources[0], next)
 			next = next.Add(interval)
 		}
 	}
-	r.storage.change(func() { clear(r.storage.isDown) })
+	for head := range r.storage.Down {
+		r.storage.Down[head].Store(0)
+	}
 	for r.scrape(sources[0], next); time.Until(next) > 0; {
 		time.Sleep(time.Until(next))
 	}
@@ -100,9 +103,9 @@ func TestControlJoinedScrapesAreLost(t *testing.T) {
 		r.backlog(40, source{group: "a", series: 60, shards: 3, change: func(_ int, s *prompb.TimeSeries) {
 			joined.Timeseries = append(joined.Timeseries, *s)
 		}})
-		r.storage.isDown[1] = true
+		r.storage.Down[1].Store(1)
 		for range 2 {
-			if status, _ := r.storage.write(joined); status == http.StatusBadRequest {
+			if status, _ := r.storage.Write(account, joined); status == http.StatusBadRequest {
 				if missing, _ := r.countMissing(); missing == 0 {
 					t.Error("nothing is missing, so the other tests could not fail either")
 				}

@@ -24,6 +24,7 @@ import (
 	"github.com/highlander-io/highlander/internal/wire"
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/pipes"
+	"github.com/highlander-io/highlander/test/prompeer/store"
 )
 
 const interval = 15 * time.Second
@@ -33,7 +34,7 @@ const interval = 15 * time.Second
 type rig struct {
 	t               *testing.T
 	state           *fsm.FSM
-	storage, direct *store
+	storage, direct *storage
 	destination     egress.Destination
 	dial            func() (net.Conn, error)
 
@@ -52,8 +53,8 @@ func configuredWindow(window time.Duration) *config.Duration {
 	return new(config.Duration(max(window, 0)))
 }
 
-func newRig(t *testing.T, k kind) *rig {
-	r := &rig{t: t, state: fsm.New(fsm.Options{}), storage: newStore(t, k), direct: newStore(t, k), stop: func() {}}
+func newRig(t *testing.T, k store.Kind) *rig {
+	r := &rig{t: t, state: fsm.New(fsm.Options{}), storage: newStorage(t, k), direct: newStorage(t, k), stop: func() {}}
 	r.dial = pipes.Serve(t, r.storage)
 	r.destination = egress.Destination{RemoteWrite: config.DefaultRemoteWrite()}
 	r.destination.Name, r.destination.URL = "lts", "http://storage.example/push"
@@ -125,7 +126,7 @@ func (r *rig) lead() {
 
 // write commits a request of a group.
 func (r *rig) write(group string, req *prompb.WriteRequest) {
-	r.direct.write(req)
+	r.direct.Write(account, req)
 	raw := expect.Value(req.Marshal())
 	var scanned wire.Request
 	expect.NoError(r.t, scanned.Scan(raw, wire.V1, wire.Labels{}))
@@ -218,7 +219,7 @@ func (r *rig) finish() fsm.Destination {
 	d := r.counters()
 	if missing, stored := r.countMissing(); missing > 0 || d.Delivered > uint64(stored) || !d.Balanced() {
 		r.t.Errorf("%d samples are missing, %d are stored; accepted %d, delivered %d, dead letters %d, dropped %v; %+v",
-			missing, stored, d.Accepted, d.Delivered, d.DeadLetter, d.Dropped, r.storage.kind)
+			missing, stored, d.Accepted, d.Delivered, d.DeadLetter, d.Dropped, r.storage.Kind)
 	}
 	return d
 }
@@ -248,6 +249,6 @@ func markBad(_ int, s *prompb.TimeSeries) {
 }
 
 var (
-	likePrometheus = kind{heads: 1}
-	likeCortex     = kind{heads: 2, keepsGood: true}
+	likePrometheus = store.Kind{Heads: 1}
+	likeCortex     = store.Kind{Heads: 2, KeepsGood: true}
 )

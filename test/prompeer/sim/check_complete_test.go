@@ -8,7 +8,7 @@ import (
 // checkComplete looks for holes that a standby's good scrape could have closed, and for intervals that are stored twice.
 func (v *view) checkComplete() {
 	for _, s := range v.all {
-		isDropped := s.kind == native && v.storage.dropsHistograms
+		isDropped := s.kind == native && v.storage.DropsHistograms
 		if s.kind > up || s.kind == info || s.kind == churn || s.target.isFederated || isDropped {
 			continue
 		}

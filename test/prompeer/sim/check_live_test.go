@@ -55,7 +55,7 @@ func (o *outcome) checkCounted() {
 			for i, p := range o.logged[key] {
 				logged++
 				// A storage that drops a sample with a 2xx has confirmed it.
-				isDropped := o.storage.isVictoria || s.kind == native && o.storage.dropsHistograms
+				isDropped := o.storage.IsVictoria || s.kind == native && o.storage.DropsHistograms
 				if isDropped || o.stored.has(key, p.point) {
 					stored++
 				} else if i > 0 && o.isDisorderOfWrongNode(o.logged[key][i-1], p) {

@@ -19,7 +19,7 @@
 //	paths_test.go      servers that write to every node
 //	cluster_test.go    nodes with clocks of their own, and a log in memory that stands for Raft
 //	link_test.go       the link to the storage
-//	storage_test.go    storages made of Prometheus' TSDB
+//	storage_test.go    the faults of a storage; package store has the storage itself
 //	alarms_test.go     records what the status would report
 //	outcome_test.go    finds out which server has sent each stored sample
 //	check_*_test.go    the checks: true, complete, never worse, healthy, switchovers, live, counted

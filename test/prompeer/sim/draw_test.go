@@ -8,19 +8,20 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/internal/wire"
+	"github.com/highlander-io/highlander/test/prompeer/store"
 )
 
 var (
-	plainPrometheus  = storageKind{name: "Prometheus", heads: 1}
-	cortex           = storageKind{name: "Cortex", heads: 2, keepsGood: true, dropsHistograms: true, decodedMax: 300_000}
-	mimir            = storageKind{name: "Mimir with a window", heads: 3, keepsGood: true, window: 2 * time.Hour}
-	storageWithWords = storageKind{name: "a storage with words of its own", heads: 1, ownWords: true}
+	plainPrometheus  = store.Kind{Name: "Prometheus", Heads: 1}
+	cortex           = store.Kind{Name: "Cortex", Heads: 2, KeepsGood: true, DropsHistograms: true, DecodedMax: 300_000}
+	mimir            = store.Kind{Name: "Mimir with a window", Heads: 3, KeepsGood: true, Window: 2 * time.Hour}
+	storageWithWords = store.Kind{Name: "a storage with words of its own", Heads: 1, OwnWords: true}
 
-	storageKinds = []storageKind{
+	storageKinds = []store.Kind{
 		plainPrometheus, cortex, mimir, storageWithWords,
-		{name: "Prometheus with a window", heads: 1, window: 2 * time.Hour},
-		{name: "VictoriaMetrics", heads: 1, keepsGood: true, isVictoria: true, window: 30 * 24 * time.Hour},
-		{name: "a storage that responds 500 to a duplicate", heads: 1, failsDuplicates: true},
+		{Name: "Prometheus with a window", Heads: 1, Window: 2 * time.Hour},
+		{Name: "VictoriaMetrics", Heads: 1, KeepsGood: true, IsVictoria: true, Window: 30 * 24 * time.Hour},
+		{Name: "a storage that responds 500 to a duplicate", Heads: 1, FailsDuplicates: true},
 	}
 )
 
@@ -35,7 +36,7 @@ func drawWorld(t testing.TB, seed uint64) *world {
 	w := newEmptyWorld(t, seed)
 	w.isOrdinary = isOrdinarySeed(seed)
 	k := pick(w, storageKinds...)
-	k.latency = pick(w, time.Millisecond, 20*time.Millisecond, 100*time.Millisecond)
+	k.Latency = pick(w, time.Millisecond, 20*time.Millisecond, 100*time.Millisecond)
 	// Without fills, a fault leaves holes and more. So an ordinary world has either a fault, or such groups.
 	mayLackFills := !w.isOrdinary
 	hasOneFault := false
@@ -89,22 +90,22 @@ func drawWorld(t testing.TB, seed uint64) *world {
 	return w
 }
 
-func (w *world) drawLastingFault(k storageKind) string {
+func (w *world) drawLastingFault(k store.Kind) string {
 	lasting := pick(w,
 		lastsNothing, lastsDeath, lastsDeath, lastsLack, lastsTenant, lastsTenant, lastsManyTenants, lastsGroup,
 		lastsSlowStorage, lastsLateGroup, lastsSlowLookUp, lastsClock)
 	switch {
 	case lasting == lastsLateGroup && w.isOrdinary:
 		return lastsLack // a late group comes with an outage, which is a second fault
-	case k.failsDuplicates && lasting != lastsDeath && lasting != lastsLack && lasting != lastsLateGroup:
+	case k.FailsDuplicates && lasting != lastsDeath && lasting != lastsLack && lasting != lastsLateGroup:
 		return lastsNothing // it never gets over a repeat
-	case lasting == lastsSlowStorage && k.window == 0:
+	case lasting == lastsSlowStorage && k.Window == 0:
 		return lastsNothing // a series could never keep up
 	}
 	return lasting
 }
 
-func (w *world) drawSetup(k storageKind) setup {
+func (w *world) drawSetup(k store.Kind) setup {
 	s := setup{storage: k, nodes: pick(w, 1, 3), bytesPerSecond: pick(w, 0, 0, 30_000), isNewestFirst: w.oneIn(2)}
 	s.deadline = pick(w, 5*time.Second, 2*time.Minute, 0, 0, 0, 0)
 	if w.lasting == lastsSlowLookUp {
@@ -114,9 +115,9 @@ func (w *world) drawSetup(k storageKind) setup {
 		s.ageLimit = 100 * time.Minute
 	}
 	switch {
-	case k.isVictoria || k.failsDuplicates:
-	case k.window > 0:
-		s.claimedWindow = pick(w, 0, k.window, k.window, k.window, 10*time.Minute, 12*time.Hour)
+	case k.IsVictoria || k.FailsDuplicates:
+	case k.Window > 0:
+		s.claimedWindow = pick(w, 0, k.Window, k.Window, k.Window, 10*time.Minute, 12*time.Hour)
 	case w.oneIn(4):
 		s.claimedWindow = 2 * time.Hour // the file claims a window that the storage does not have
 	}

@@ -660,7 +660,7 @@ func (o *outcome) excuseForUndelivered(g *group, lacking int) excuse {
 		})
 	})
 	// The storage refuses minutes of a late group's samples after a wrong clock, in words that highlander does not know.
-	isProbed := o.storage.ownWords && g.late > 0 && o.hadWrongClock(g) && lacking == 1 && o.counters.DeadLetter > 0
+	isProbed := o.storage.OwnWords && g.late > 0 && o.hadWrongClock(g) && lacking == 1 && o.counters.DeadLetter > 0
 	return firstOf(excuseIf(o.ageLimit > 0 && isAgeWrong, wrongMajority), excuseIf(isProbed, probedSeries))
 }
 
@@ -694,7 +694,7 @@ func (o *outcome) findRefusedBatches(g *group) map[time.Duration]bool {
 // isSecondMarker reports whether a sample that a storage without a window lacks is a stale marker, and another
 // standby's marker has ended the series instead, before any further value.
 func (o *outcome) isSecondMarker(g *group, key string, p point) bool {
-	if len(g.servers) < 3 || o.storage.window > 0 || !value.IsStaleNaN(p.value) {
+	if len(g.servers) < 3 || o.storage.Window > 0 || !value.IsStaleNaN(p.value) {
 		return false
 	}
 	next := slices.IndexFunc(o.stored[key], func(q point) bool { return q.time > p.time })

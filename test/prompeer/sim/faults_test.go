@@ -204,7 +204,7 @@ var faults = []fault{
 	}},
 	{name: eventHeadDown, repeats: true, draw: func(w *world, _ *server) (event, func()) {
 		lasts := w.between(time.Second, 3*time.Minute)
-		return event{until: lasts}, counted(&w.storage.downHeads, lasts)
+		return event{until: lasts}, counted(&w.storage.Down[0], lasts)
 	}},
 }
 
@@ -241,7 +241,7 @@ func (c *cluster) failProposals() {
 
 func (w *world) cutLink(lasts time.Duration) {
 	w.link.down.Add(1)
-	for w.storage.failsDuplicates && w.storage.busy.Load() > 0 { // it must not lose a response
+	for w.storage.FailsDuplicates && w.storage.busy.Load() > 0 { // it must not lose a response
 		time.Sleep(time.Millisecond)
 	}
 	w.link.reset()
@@ -294,7 +294,7 @@ func drawWrongClocks(w *world, s *server) (event, func()) {
 // possibleFaults returns the kinds of faults that the storage can get over. One that responds 500 to a duplicate never
 // gets over a repeat, whoever sends it.
 func (w *world) possibleFaults() []fault {
-	return slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return f.repeats && w.storage.failsDuplicates })
+	return slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return f.repeats && w.storage.FailsDuplicates })
 }
 
 // strike starts a fault that lasts for e.until, and notes it in the story.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/test/prompeer/store"
 )
 
 // leaveGapToStandby restarts a group's current source while highlander is away. The standbys have that period, and get
@@ -29,7 +30,7 @@ func (w *world) leaveGapToStandby(g *group, interval, delay time.Duration, outag
 // their standby buffer: its loss would be a second fault.
 func (w *world) causeLateStandby() {
 	pair := slices.IndexFunc(w.groups, func(g *group) bool { return len(g.servers) > 1 && !g.isNoPair })
-	if pair < 0 || w.storage.failsDuplicates {
+	if pair < 0 || w.storage.FailsDuplicates {
 		w.causeOneFault()
 		return
 	}
@@ -41,12 +42,12 @@ func (w *world) causeLateStandby() {
 
 // hasRefusedLateBatches says whether the log has late batches of a group for a storage without an out-of-order window.
 func (o *outcome) hasRefusedLateBatches(g *group) bool {
-	return o.storage.window == 0 && slices.ContainsFunc(o.gaps, func(gap fsm.GapRecord) bool {
+	return o.storage.Window == 0 && slices.ContainsFunc(o.gaps, func(gap fsm.GapRecord) bool {
 		return gap.Taken > 0 && gap.Group != nil && *gap.Group == g.id
 	})
 }
 
-func runLateStandby(t *testing.T, seed uint64, storage storageKind, interval time.Duration) *outcome {
+func runLateStandby(t *testing.T, seed uint64, storage store.Kind, interval time.Duration) *outcome {
 	w := newEmptyWorld(t, seed)
 	g := w.addPair(1<<(seed%3), apps(3, interval)...)
 	w.script = func() {
@@ -59,9 +60,9 @@ func runLateStandby(t *testing.T, seed uint64, storage storageKind, interval tim
 
 func TestLateBatches(t *testing.T) {
 	t.Parallel()
-	for _, storage := range []storageKind{mimir, plainPrometheus} {
+	for _, storage := range []store.Kind{mimir, plainPrometheus} {
 		for i, interval := range []time.Duration{5 * time.Second, usual, time.Minute} {
-			t.Run(fmt.Sprintf("%s, every %v", storage.name, interval), func(t *testing.T) {
+			t.Run(fmt.Sprintf("%s, every %v", storage.Name, interval), func(t *testing.T) {
 				inBubble(t, func(t *testing.T) {
 					o := runLateStandby(t, uint64(i+1), storage, interval)
 					if failures := o.check(); len(failures) > 0 {
@@ -80,7 +81,7 @@ func (o *outcome) expectLateBatchesTried() {
 	ofGroup, ofDestination := o.missingPeriods(o.groups[0])
 	isClosed := len(ofGroup) == 0 && len(o.gaps) > 0 && o.gaps[0].ClosedBy == fsm.ClosedByLate
 	isPassedOn := len(ofDestination) > 0 && o.counters.Held().Samples > 0
-	if !isClosed || isPassedOn != (o.storage.window == 0) {
+	if !isClosed || isPassedOn != (o.storage.Window == 0) {
 		o.t.Errorf("gaps: %+v; the destination: %+v", o.gaps, o.counters)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
+	"github.com/highlander-io/highlander/test/prompeer/store"
 )
 
 const (
@@ -23,12 +24,12 @@ const (
 )
 
 // mayHaveLongOutage leaves out the seeds with a budget, and the storages whose refusals highlander does not recognize.
-func (w *world) mayHaveLongOutage(k storageKind) bool {
-	return w.seed > budgetSeeds && w.seed%longOutageEvery == 0 && !k.isVictoria && !k.ownWords && !k.failsDuplicates
+func (w *world) mayHaveLongOutage(k store.Kind) bool {
+	return w.seed > budgetSeeds && w.seed%longOutageEvery == 0 && !k.IsVictoria && !k.OwnWords && !k.FailsDuplicates
 }
 
 // reach returns the age of the oldest sample that the storage accepts.
-func (k storageKind) reach() time.Duration { return max(k.window, time.Hour) }
+func (s *remote) reach() time.Duration { return max(s.Window, time.Hour) }
 
 func (w *world) causeLongOutage() {
 	w.outlastWindowBy(pick(w, 0, w.between(time.Second, 5*time.Minute), w.between(time.Minute, time.Hour)))
@@ -41,22 +42,22 @@ func (w *world) outlastWindowBy(excess time.Duration) {
 	w.faults.Go(func() { w.cutLink(lasts) })
 	time.Sleep(lasts - time.Second)
 	for range scrapes {
-		w.storage.writeAsOtherSite()
+		w.writeAsOtherSite()
 		time.Sleep(interval)
 	}
 }
 
 // writeAsOtherSite writes enough series to move the clock of every head.
-func (s *store) writeAsOtherSite() {
+func (w *world) writeAsOtherSite() {
 	var req prompb.WriteRequest
-	for i := range 10 * s.heads {
+	for i := range 10 * w.storage.Heads {
 		req.Timeseries = append(req.Timeseries, prompb.TimeSeries{
 			Labels:  []prompb.Label{{Name: "__name__", Value: fmt.Sprint("other_site_", i)}},
-			Samples: []prompb.Sample{{Timestamp: s.now()}},
+			Samples: []prompb.Sample{{Timestamp: unixMilli(w.now())}},
 		})
 	}
-	for tenant := range s.dbs {
-		s.write(tenant, &req)
+	for _, g := range w.groups {
+		w.storage.Write(accountOf(g.id.Tenant), &req)
 	}
 }
 
@@ -71,13 +72,13 @@ func (o *outcome) hasExpired(key string, p point) bool {
 
 func TestOutageThatOutlastsTheWindow(t *testing.T) {
 	t.Parallel()
-	for _, k := range []storageKind{plainPrometheus, cortex, mimir} {
-		t.Run(k.name, func(t *testing.T) {
+	for _, k := range []store.Kind{plainPrometheus, cortex, mimir} {
+		t.Run(k.Name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
 				w := newEmptyWorld(t, 1)
 				w.addPair(1, apps(3, usual)...)
 				w.script = func() { w.outlastWindowBy(90 * time.Minute) }
-				k.latency = 700 * time.Millisecond
+				k.Latency = 700 * time.Millisecond
 				w.build(setup{storage: k, nodes: 1})
 				o := w.run()
 				if failures := o.check(); len(failures) > 0 {

@@ -137,7 +137,7 @@ func (w *world) failProposals() {
 }
 
 func (w *world) takeHeadDown(lasts time.Duration) {
-	w.strike(eventHeadDown, event{until: lasts}, counted(&w.storage.downHeads, lasts))
+	w.strike(eventHeadDown, event{until: lasts}, counted(&w.storage.Down[0], lasts))
 }
 
 func (w *world) loseResponses() {

@@ -106,7 +106,7 @@ var ofSenders = map[string]scenario{
 		}
 	},
 	"a server that scrapes every second stalls, and the storage is far away": func(w *world, s *setup) {
-		s.storage.latency = 400 * time.Millisecond
+		s.storage.Latency = 400 * time.Millisecond
 		g := w.addGroup("one", apps(2, time.Second)...)
 		a := w.addServer(g, "a", true)
 		a.samplesPerSend = 9

@@ -21,6 +21,7 @@ import (
 	hlserver "github.com/highlander-io/highlander/server"
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/pipes"
+	"github.com/highlander-io/highlander/test/prompeer/store"
 )
 
 // epoch is the true time at which each run begins. A bubble's clock begins there too.
@@ -48,9 +49,9 @@ type world struct {
 	groups  []*group
 	cluster *cluster
 	link    *link
-	storage *store
+	storage *remote
 	// direct is a storage of the same kind that gets each batch at the moment it is accepted, and has no fault.
-	direct        *store
+	direct        *store.Store
 	ageLimit      time.Duration
 	deadline      time.Duration // the destination's batch_send_deadline
 	claimedWindow time.Duration
@@ -144,7 +145,7 @@ func newEmptyWorld(t testing.TB, seed uint64) *world {
 
 // setup has what a world needs beside its groups.
 type setup struct {
-	storage        storageKind
+	storage        store.Kind
 	nodes          int
 	bytesPerSecond int
 	lookUp         time.Duration // the time of a DNS look-up
@@ -158,14 +159,11 @@ type setup struct {
 
 // build adds storages, link and cluster to the groups.
 func (w *world) build(s setup) {
-	var tenants []string
 	for _, g := range w.groups {
-		tenants = append(tenants, g.id.Tenant)
 		w.note(event{kind: eventWorld, text: g.describe(), group: g})
 	}
-	now := func() int64 { return unixMilli(w.now()) }
-	w.storage = newStore(w.t, s.storage, tenants, now)
-	w.direct = newStore(w.t, s.storage, tenants, now)
+	w.storage = &remote{Store: store.New(w.t, s.storage)}
+	w.direct = store.New(w.t, s.storage)
 	w.link = &link{
 		open: pipes.Serve(w.t, w.storage), conns: map[*conn]struct{}{}, bytesPerSecond: s.bytesPerSecond, lookUp: s.lookUp,
 	}
@@ -173,7 +171,7 @@ func (w *world) build(s setup) {
 	w.deadline = s.deadline
 	w.claimedWindow = s.claimedWindow
 	w.note(event{kind: eventWorld, text: fmt.Sprintf("%d nodes; %s, window %v, %v away, %d bytes/s",
-		s.nodes, s.storage.name, s.storage.window, s.storage.latency, s.bytesPerSecond)})
+		s.nodes, s.storage.Name, s.storage.Window, s.storage.Latency, s.bytesPerSecond)})
 	w.cluster = newCluster(w, s.nodes, w.configure(s))
 }
 
@@ -236,7 +234,7 @@ func (w *world) addServer(g *group, name string, isAgent bool) *server {
 		}
 	}
 	if !isAgent {
-		s.db = openDB(w.t, 0)
+		s.db = openDB(w.t)
 	}
 	g.servers = append(g.servers, s)
 	return s
@@ -271,7 +269,7 @@ func (w *world) noteAccepted(b fsm.Batch, isLate bool) {
 	}
 	var req prompb.WriteRequest
 	expect.NoError(w.t, req.Unmarshal(raw))
-	w.direct.write(b.Group.Tenant, &req)
+	w.direct.Write(accountOf(b.Group.Tenant), &req)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var builder labels.ScratchBuilder
@@ -332,7 +330,7 @@ func (w *world) run() *outcome {
 	w.startLastingFault()
 	time.Sleep(settling)
 	o.end = w.now()
-	o.atEnd = w.storage.query()
+	o.atEnd = query(w.storage.Store)
 	o.countersAtEnd, _ = c.state.Load().Destination(destination)
 	stopWatching()
 	for _, s := range w.servers() {
@@ -350,7 +348,7 @@ func (w *world) run() *outcome {
 	w.link.reset()
 	time.Sleep(time.Minute) // until the storage has responded to all
 	o.counters, _ = c.state.Load().Destination(destination)
-	o.groupCounters, o.stored, o.direct = c.state.Load().Groups(), w.storage.query(), w.direct.query()
+	o.groupCounters, o.stored, o.direct = c.state.Load().Groups(), query(w.storage.Store), query(w.direct)
 	o.gaps, _ = c.state.Load().Gaps()
 	return o
 }
