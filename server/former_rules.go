@@ -113,14 +113,13 @@ const transitMax = 5 * time.Second
 // checkMovedSeries refuses a reload that would drop series from a backlog although their own destination is too new to
 // get it. That happens if the former rules do not apply, see formerRules: the backlog's destination gets another
 // account at the same time, or the newer destination loses its name.
-func (r *reloader) checkMovedSeries(next *config.Config) error {
-	running := r.config.Load()
+func (r *Delivery) checkMovedSeries(running, next *config.Config) error {
 	for _, before := range running.RemoteWrite {
 		i := slices.IndexFunc(next.RemoteWrite, func(w config.RemoteWrite) bool { return w.Name == before.Name })
 		if i < 0 {
 			continue
 		}
-		if err := r.checkHandovers(&before, &next.RemoteWrite[i], next); err != nil {
+		if err := r.checkHandovers(&before, &next.RemoteWrite[i], running, next); err != nil {
 			return err
 		}
 		if running.AccountHash(&before) == next.AccountHash(&next.RemoteWrite[i]) {
@@ -143,10 +142,10 @@ func (r *reloader) checkMovedSeries(next *config.Config) error {
 
 // checkHandovers refuses to remove or rename a destination while another one still delivers its earlier series, or to
 // give that one another account, unless its rules keep these series again.
-func (r *reloader) checkHandovers(before, after *config.RemoteWrite, next *config.Config) error {
-	for _, h := range findHandovers(r.config.Load(), before, r.rules.known[before.Name]) {
+func (r *Delivery) checkHandovers(before, after *config.RemoteWrite, running, next *config.Config) error {
+	for _, h := range findHandovers(running, before, r.rules.known[before.Name]) {
 		advice := "keep %[2]s until %[1]s has delivered that backlog"
-		if r.config.Load().AccountHash(before) != next.AccountHash(after) {
+		if running.AccountHash(before) != next.AccountHash(after) {
 			// The present login may be the cause of the outage.
 			advice = "keep the tenant, user and path of %[1]s until it has delivered that backlog, " +
 				"or first let it keep these series again, in a reload of its own"
@@ -163,8 +162,8 @@ func (r *reloader) checkHandovers(before, after *config.RemoteWrite, next *confi
 }
 
 // backlogMissedBy returns the length of the part of from's backlog that is older than the destination to.
-func (r *reloader) backlogMissedBy(to, from string) (missed time.Duration) {
-	all := r.egress.Status()
+func (r *Delivery) backlogMissedBy(to, from string) (missed time.Duration) {
+	all := r.Egress.Status()
 	if i := slices.IndexFunc(all, func(s egress.Status) bool { return s.Name == from }); i >= 0 {
 		missed = all[i].Oldest
 	}
@@ -172,7 +171,7 @@ func (r *reloader) backlogMissedBy(to, from string) (missed time.Duration) {
 	if !isKnown {
 		return missed
 	}
-	return missed - max(r.options.Now().Sub(time.UnixMilli(d.Added)), 0)
+	return missed - max(r.now().Sub(time.UnixMilli(d.Added)), 0)
 }
 
 // mayMoveSeries reports whether a destination's change from before to after concerns the series of another destination

@@ -74,15 +74,15 @@ type Server struct {
 	egressMetrics *prometheus.Registry
 	cleanups      []cleanup // undo the steps of Open
 
-	dir     *cluster.Dir // has the identity of the node, which `cluster join` changes
-	log     *wal.WAL
-	storage *disk.Storage
-	reserve *disk.Reserve
-	state   *fsm.FSM
-	ingest  *ingest.Handler
-	egress  *egress.Egress
-	rules   *formerRules
-	node    *cluster.Node
+	dir      *cluster.Dir // has the identity of the node, which `cluster join` changes
+	log      *wal.WAL
+	storage  *disk.Storage
+	reserve  *disk.Reserve
+	state    *fsm.FSM
+	ingest   *ingest.Handler
+	egress   *egress.Egress
+	delivery *Delivery
+	node     *cluster.Node
 
 	late     late
 	reloader *reloader
@@ -165,9 +165,8 @@ func Open(ctx context.Context, options Options) (_ *Server, err error) {
 // buildParts makes the parts that work with the open cluster, and binds them for those that were built before.
 func (s *Server) buildParts() {
 	s.reloader = &reloader{
-		options: s.options, config: &s.config, ingest: s.ingest, egress: s.egress, state: s.state, updateMargin: s.updateMargin,
+		options: s.options, config: &s.config, ingest: s.ingest, delivery: s.delivery, updateMargin: s.updateMargin,
 		logger: s.logger, storage: s.storage, wanted: s.options.Config.Storage, segmentBytes: segmentBytes(sizedStorage(s.Config())),
-		rules: s.rules,
 	}
 	s.reloader.overridden.Store(s.options.findOverriddenPath())
 	s.reloader.succeededAt.Store(s.options.Now())
@@ -287,9 +286,7 @@ func (s *Server) openDataPath() error {
 	})
 	s.egressMetrics = prometheus.NewRegistry()
 	s.registry.MustRegister(s.egressMetrics) // while it is empty, so that its metrics may come and go
-	s.rules = readFormerRules(c.Storage.Path, s.logger)
-	s.egress = egress.New(egress.Options{
-		LoginOf:            s.rules.loginOf,
+	delivery, err := OpenDelivery(c, s.logger, egress.Options{
 		State:              s.state,
 		Log:                commandLog{s.log},
 		Node:               egressNode{&s.late},
@@ -302,7 +299,12 @@ func (s *Server) openDataPath() error {
 		LacksBacklog:       c.Node.Witness,
 		RegroupBytes:       s.regroupBytes,
 	})
-	return s.rules.load(c, s.egress.Load)
+	if err != nil {
+		return err
+	}
+	s.delivery = delivery
+	s.egress = delivery.Egress
+	return nil
 }
 
 func (s *Server) openCluster(ctx context.Context) (err error) {
