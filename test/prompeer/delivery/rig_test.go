@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"slices"
@@ -14,13 +13,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/fsm/memlog"
 	"github.com/highlander-io/highlander/internal/wire"
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/pipes"
@@ -38,11 +37,10 @@ type rig struct {
 	destination     egress.Destination
 	dial            func() (net.Conn, error)
 
-	mu      sync.Mutex
-	entries [][]byte
-	isDead  atomic.Bool // the leader commits and sends nothing more
-	egress  *egress.Egress
-	stop    func()
+	log    memlog.Log
+	isDead atomic.Bool // the leader commits and sends nothing more
+	egress *egress.Egress
+	stop   func()
 }
 
 // configuredWindow returns the value of out_of_order_time_window; zero: not set; negative: the storage has none.
@@ -66,10 +64,8 @@ func newRig(t *testing.T, k store.Kind) *rig {
 
 // apply appends an entry. It returns the state's response, as egress.Node demands.
 func (r *rig) apply(entry []byte) any {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.entries = append(r.entries, entry)
-	return r.state.Apply(&raft.Log{Index: uint64(len(r.entries)), Type: raft.LogCommand, Data: entry})
+	response, _ := r.log.Commit(r.state, entry)
+	return response
 }
 
 func (r *rig) Propose(_ context.Context, entry []byte) (any, error) {
@@ -86,34 +82,13 @@ func (r *rig) Lease() error {
 	return nil
 }
 
-func (*rig) First() uint64 { return 1 }
-
-func (r *rig) Reader(from uint64) fsm.LogReader { return &reader{r, from} }
-
-type reader struct {
-	*rig
-	at uint64
-}
-
-func (r *reader) Next(limit uint64) (uint64, []byte, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.at > min(limit, uint64(len(r.entries))) {
-		return 0, nil, io.EOF
-	}
-	r.at++
-	return r.at - 1, r.entries[r.at-2], nil
-}
-
-func (*reader) Close() {}
-
 // lead starts a leader. The one before it dies first, without committing what it has delivered.
 func (r *rig) lead() {
 	r.isDead.Store(true)
 	r.stop()
 	r.isDead.Store(false)
 	r.egress = egress.New(egress.Options{
-		State: r.state, Log: r, Node: r, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+		State: r.state, Log: &r.log, Node: r, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 		HasLittleRoom: func() bool { return false }, Now: time.Now,
 		Dial: func(context.Context, string, string) (net.Conn, error) { return r.dial() },
 	})
