@@ -13,7 +13,6 @@ import (
 	"github.com/highlander-io/highlander/api/proof"
 	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/config"
-	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest"
 	"github.com/highlander-io/highlander/server/admin"
@@ -303,15 +302,14 @@ func sizedStorage(c *config.Config) config.Storage {
 	return storage
 }
 
-// DataPath has the settings that a node gives to ingest, the state machine and egress. It is for programs that run these
-// parts without a cluster, such as the simulator.
+// DataPath has the settings that a node gives to ingest and the state machine. It is for programs that run these
+// parts and a Delivery without a cluster, such as the simulator.
 type DataPath struct {
-	Ingest       ingest.Options
-	Margin       time.Duration // how much of the recent log is kept for a switchover, see fsm.Options.Margin
-	Destinations []egress.Destination
+	Ingest ingest.Options
+	Margin time.Duration // how much of the recent log is kept for a switchover, see fsm.Options.Margin
 }
 
 // NewDataPath returns the settings of a node with this configuration.
 func NewDataPath(c *config.Config) DataPath {
-	return DataPath{Ingest: ingestOptions(c), Margin: logMargin(c), Destinations: egressDestinations(c)}
+	return DataPath{Ingest: ingestOptions(c), Margin: logMargin(c)}
 }

@@ -43,9 +43,7 @@ func buildSimulators(ctx context.Context, dir, commit string) (tree, base simula
 func (s simulator) run(ctx context.Context, seed uint64) findings {
 	cmd := exec.CommandContext(ctx, string(s),
 		"-test.run=^TestSeeds$", "-test.timeout=10m", "-findings", "-seeds=1", fmt.Sprint("-first-seed=", seed))
-	// A world needs little memory, so rare collections save CPU time. The caller's GOGC comes later, and wins.
-	cmd.Env = append([]string{"GOGC=400"}, os.Environ()...)
-	cmd.Env = append(cmd.Env, "TMPDIR="+filepath.Dir(string(s)))
+	cmd.Env = append(os.Environ(), "TMPDIR="+filepath.Dir(string(s)))
 	out, err := cmd.CombinedOutput()
 	var found findings
 	if err == nil {

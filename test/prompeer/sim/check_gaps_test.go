@@ -64,6 +64,7 @@ func (o *outcome) missingPeriods(g *group) (ofGroup, ofDestination []fsm.Period)
 	for _, gap := range o.gaps {
 		switch {
 		case gap.Group != nil && *gap.Group != g.id:
+		case gap.Destination != "" && gap.Destination != destination:
 		case gap.Destination != "":
 			ofDestination = append(ofDestination, gap.Missing...)
 		default:

@@ -63,7 +63,7 @@ func (v *view) checkOnlyCurrentIsStored() {
 func (v *view) checkAllSitesArrive() {
 	until := v.healthyUntil() - v.group.late - 3*time.Minute
 	for _, s := range v.all {
-		if s.kind == alert || s.kind == native && v.storage.DropsHistograms {
+		if s.kind == alert || s.isNative() && v.storage.DropsHistograms {
 			continue
 		}
 		for _, m := range s.samples {

@@ -54,8 +54,8 @@ func (o *outcome) checkCounted() {
 		for key, s := range g.series {
 			for i, p := range o.logged[key] {
 				logged++
-				// A storage that drops a sample with a 2xx has confirmed it.
-				isDropped := o.storage.IsVictoria || s.kind == native && o.storage.DropsHistograms
+				// A storage that drops a sample with a 2xx has confirmed it. A histogram may be stored in another form.
+				isDropped := o.storage.IsVictoria || s.form != 0 || s.kind == native && o.storage.DropsHistograms
 				if isDropped || o.stored.has(key, p.point) {
 					stored++
 				} else if i > 0 && o.isDisorderOfWrongNode(o.logged[key][i-1], p) {

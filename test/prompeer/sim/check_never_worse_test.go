@@ -83,7 +83,7 @@ func (o *outcome) loggedDatabase() database {
 // or if the current server wrote to it directly.
 func (v *view) checkNeverWorse() {
 	for _, s := range v.all {
-		if s.kind == report || s.kind == native && v.storage.DropsHistograms {
+		if s.kind == report || s.isNative() && v.storage.DropsHistograms {
 			continue
 		}
 		for _, m := range s.samples {

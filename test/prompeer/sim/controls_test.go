@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
 
 	"github.com/highlander-io/highlander/fsm"
 )
@@ -98,7 +99,7 @@ var plantings = map[string]func(p planting){
 	kindNeedlessFill: func(p planting) {
 		m := p.next(report, p.standby)
 		p.store(m, m.value)
-		p.logged[m.series.key] = append(p.logged[m.series.key], loggedPoint{point{m.time, m.value}, m.acked, false})
+		p.logged[m.series.key] = append(p.logged[m.series.key], loggedPoint{point{m.time, m.value}, m.acked, 1, false})
 	},
 	kindFalseAlarm: func(p planting) {
 		p.alarms = append(p.alarms, alarm{at: plantedAt, group: p.group.id, kind: alarmLacks})
@@ -125,6 +126,34 @@ var plantings = map[string]func(p planting){
 	kindBehind:      func(p planting) { clear(p.atEnd) },
 	kindUnbalanced:  func(p planting) { p.counters.Delivered-- },
 	kindOvercounted: func(p planting) { p.counters.Delivered += p.counters.Accepted },
+
+	kindAccountLacks: func(p planting) { delete(p.accounts.stored, p.atRest(p.next(gauge, p.current).series.key)) },
+	kindLeak: func(p planting) {
+		own := p.atRest(p.next(gauge, p.current).series.key)
+		other := own
+		other.User = "other"
+		p.accounts.arrivals[other] = p.accounts.arrivals[own]
+	},
+	kindSentTwice: func(p planting) {
+		a := p.atRest(p.next(gauge, p.current).series.key)
+		p.accounts.arrivals[a] = slices.Repeat(p.accounts.arrivals[a], 2)
+	},
+	kindUnendedForm: func(p planting) {
+		for a, list := range p.accounts.stored {
+			p.accounts.stored[a] = slices.DeleteFunc(list, func(q point) bool { return value.IsStaleNaN(q.value) })
+		}
+	},
+	kindFalseQuantile: func(p planting) {
+		for _, byTime := range p.accounts.buckets {
+			for _, b := range byTime {
+				b.classic["0.01"]++
+			}
+		}
+	},
+}
+
+func (p planting) atRest(key string) address {
+	return address{p.inForce().find(restID).placeFor(p.group), key}
 }
 
 // Each check finds a violation that is planted in a run that passes. So the seeds can fail.
@@ -154,9 +183,9 @@ func TestControls(t *testing.T) {
 // newCalmWorld returns one healthy pair, and no faults.
 func newCalmWorld(t *testing.T) *world {
 	w := newEmptyWorld(t, 1)
-	g := w.addGroup("one", &target{job: "app", instance: "t0", interval: 15 * time.Second, versionEvery: time.Minute})
+	g := w.addGroup("one", &target{job: "app", instance: "t0", interval: 15 * time.Second, versionEvery: time.Minute, histogram: customForm})
 	w.addServer(g, "a", true)
 	w.addServer(g, "b", true)
-	w.build(setup{storage: plainPrometheus, nodes: 1})
+	w.build(setup{storage: plainPrometheus, nodes: 1, teams: victoriaMetrics, further: entries{newRest()}})
 	return w
 }

@@ -16,11 +16,12 @@ var (
 	cortex           = store.Kind{Name: "Cortex", Heads: 2, KeepsGood: true, DropsHistograms: true, DecodedMax: 300_000}
 	mimir            = store.Kind{Name: "Mimir with a window", Heads: 3, KeepsGood: true, Window: 2 * time.Hour}
 	storageWithWords = store.Kind{Name: "a storage with words of its own", Heads: 1, OwnWords: true}
+	victoriaMetrics  = store.Kind{Name: "VictoriaMetrics", Heads: 1, KeepsGood: true, IsVictoria: true, Window: 30 * 24 * time.Hour}
 
 	storageKinds = []store.Kind{
 		plainPrometheus, cortex, mimir, storageWithWords,
 		{Name: "Prometheus with a window", Heads: 1, Window: 2 * time.Hour},
-		{Name: "VictoriaMetrics", Heads: 1, KeepsGood: true, IsVictoria: true, Window: 30 * 24 * time.Hour},
+		victoriaMetrics,
 		{Name: "a storage that responds 500 to a duplicate", Heads: 1, FailsDuplicates: true},
 	}
 )
@@ -83,6 +84,7 @@ func drawWorld(t testing.TB, seed uint64) *world {
 	if s.nodes > 1 {
 		w.drawPaths()
 	}
+	w.drawTraits(&s)
 	w.build(s)
 	if w.lasting == lastsSlowStorage {
 		w.storage.slowness.Store(int64(slowResponse))
@@ -106,7 +108,8 @@ func (w *world) drawLastingFault(k store.Kind) string {
 }
 
 func (w *world) drawSetup(k store.Kind) setup {
-	s := setup{storage: k, nodes: pick(w, 1, 3), bytesPerSecond: pick(w, 0, 0, 30_000), isNewestFirst: w.oneIn(2)}
+	s := setup{storage: k, nodes: pick(w, 1, 3), bytesPerSecond: pick(w, 0, 0, 30_000)}
+	s.isNewestFirst = w.oneIn(2)
 	s.deadline = pick(w, 5*time.Second, 2*time.Minute, 0, 0, 0, 0)
 	if w.lasting == lastsSlowLookUp {
 		s.lookUp = 10 * time.Second

@@ -25,6 +25,7 @@ const (
 	sharedUp      excuse = "shared-up"
 	splitScrape   excuse = "split-scrape"
 	secondMarker  excuse = "second-marker"
+	unendedForm   excuse = "unended-form"
 	lostBuffer    excuse = "lost-buffer"
 	noFills       excuse = "no-fills"
 	lateStandby   excuse = "late-standby"
@@ -55,10 +56,11 @@ const (
 var exceptions = []excuse{
 	lostShard, lostBuffer, noFills, lateStandby, clockSkew, wrongMajority, clockWasAhead, oldVersion, newRules,
 	splitMarkers, unclearReset, failingGroup, slowSearch, probedSeries, gapEdge, sharedUp, splitScrape, secondMarker,
+	unendedForm,
 }
 
 // ordinaryExceptions are the exceptions that an ordinary world may need.
-var ordinaryExceptions = []excuse{lostShard, gapEdge, sharedUp, splitScrape, secondMarker}
+var ordinaryExceptions = []excuse{lostShard, gapEdge, sharedUp, splitScrape, secondMarker, unendedForm}
 
 // bounds are the cases that no promise covers, because no product could do better. They hold in every world.
 var bounds = []excuse{
@@ -662,6 +664,26 @@ func (o *outcome) excuseForUndelivered(g *group, lacking int) excuse {
 	// The storage refuses minutes of a late group's samples after a wrong clock, in words that highlander does not know.
 	isProbed := o.storage.OwnWords && g.late > 0 && o.hadWrongClock(g) && lacking == 1 && o.counters.DeadLetter > 0
 	return firstOf(excuseIf(o.ageLimit > 0 && isAgeWrong, wrongMajority), excuseIf(isProbed, probedSeries))
+}
+
+// excuseForUnendedForm is for a stale marker of custom buckets that ends no classic series. The marker has no bounds, and
+// a delivery that has begun since the last converted value was accepted does not know them.
+func (o *outcome) excuseForUnendedForm(d delivery) excuse {
+	converted := o.lastConverted(d)
+	hasNewLeader := o.deliveries[len(o.deliveries)-1].at > converted
+	return excuseIf(hasNewLeader || d.id != 0 && o.versions[len(o.versions)-1].began > converted, unendedForm)
+}
+
+// lastConverted returns when the log accepted the last value before a stale marker that has arrived as classic series.
+func (o *outcome) lastConverted(d delivery) (at time.Duration) {
+	key := classicParts[0].keyFor(d.series.labels)
+	for _, p := range o.logged[d.series.key] {
+		isThere := func(to place) bool { return hasPoint(o.accounts.stored[address{to, key}], p.point) }
+		if p.index < d.logged.index && !value.IsStaleNaN(p.value) && slices.ContainsFunc(d.places, isThere) {
+			at = p.at
+		}
+	}
+	return at
 }
 
 // dueAtStorage returns the samples of a series that delivery must not lose. With the excuse noWindow, those of late

@@ -309,7 +309,7 @@ func (w *world) strike(kind string, e event, do func()) {
 // causeOneFault strikes once. Half of the time it strikes a current source, which has most to lose.
 func (w *world) causeOneFault() {
 	time.Sleep(w.between(time.Second, 3*time.Minute))
-	kinds, s := w.possibleFaults(), pick(w, w.servers()...)
+	kinds, s := w.possibleFaults(), pick(w, serversOf(w.victims())...)
 	if w.oneIn(2) {
 		s = cmp.Or(w.currentOf(s.group), s)
 	}
@@ -326,7 +326,7 @@ func (w *world) causeRandomFaults() {
 	kinds = kinds[:2+w.random.IntN(4)]
 	longOnes := 0
 	for range 8 + w.random.IntN(16) {
-		f, s := kinds[w.random.IntN(len(kinds))], pick(w, w.servers()...)
+		f, s := kinds[w.random.IntN(len(kinds))], pick(w, serversOf(w.victims())...)
 		e, do := f.draw(w, s)
 		if f.name == eventPower || e.until > 20*time.Minute {
 			if longOnes++; longOnes > 2 {
@@ -356,5 +356,6 @@ func (e event) concernsOnlyDelivery() bool {
 	return slices.Contains([]string{
 		eventOutage, eventHeadDown, eventLinkSilent, eventLinkResets, eventResponsesLost,
 		lastsTenant, lastsManyTenants, lastsGroup, lastsSlowStorage, lastsSlowLookUp,
+		eventChange, eventRefused, eventTeamsOutage,
 	}, e.kind)
 }

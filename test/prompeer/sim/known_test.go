@@ -19,6 +19,10 @@ type knownFault struct {
 // sortOut returns the failures that no known fault explains, and the names of the known faults that have shown.
 func (o *outcome) sortOut(failures []failure) (unknown []failure, shown []string) {
 	for _, f := range failures {
+		known := known
+		if f.delivery != nil {
+			known = knownOfAccounts
+		}
 		i := slices.IndexFunc(known, func(k knownFault) bool { return f.group != nil && k.explains(o.views[f.group], f) })
 		switch {
 		case i < 0 || known[i].name == *showKnown:

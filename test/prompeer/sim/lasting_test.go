@@ -35,19 +35,19 @@ func (w *world) startLastingFault() {
 		w.cutLink(lasts)
 	case lastsDeath, lastsClock, lastsLack:
 		time.Sleep(time.Minute)
-		for _, g := range w.groups {
+		for _, g := range w.victims() {
 			if s := w.currentOf(g); s != nil {
 				w.harmForGood(s)
 			}
 		}
 	case lastsTenant:
-		tenant := pick(w, w.groups...).id.Tenant
+		tenant := pick(w, w.victims()...).id.Tenant
 		how := pick(w, "500", "a timeout", "a reset", "401", "429")
 		w.failForGood(w.lasting, how, func(g *group) bool { return g.id.Tenant == tenant })
 	case lastsManyTenants:
 		w.failForGood(w.lasting, pick(w, "500", "401", "429"), (*group).isOfCrowd)
 	case lastsGroup:
-		victim := pick(w, w.groups...)
+		victim := pick(w, w.victims()...)
 		w.failForGood(w.lasting, pick(w, "500", "500", "a timeout", "a reset"), func(g *group) bool { return g == victim })
 	case lastsSlowStorage, lastsSlowLookUp: // they are there from the beginning
 		w.note(event{until: w.now() + settling, kind: w.lasting})

@@ -29,7 +29,7 @@ func (w *world) leaveGapToStandby(g *group, interval, delay time.Duration, outag
 // causeLateStandby is the one fault of some ordinary worlds: after an outage, machines come back one by one. The nodes keep
 // their standby buffer: its loss would be a second fault.
 func (w *world) causeLateStandby() {
-	pair := slices.IndexFunc(w.groups, func(g *group) bool { return len(g.servers) > 1 && !g.isNoPair })
+	pair := slices.IndexFunc(w.victims(), func(g *group) bool { return len(g.servers) > 1 && !g.isNoPair })
 	if pair < 0 || w.storage.FailsDuplicates {
 		w.causeOneFault()
 		return

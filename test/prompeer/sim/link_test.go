@@ -4,17 +4,18 @@ import (
 	"context"
 	"net"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 )
 
-// link is the way from the leader to the storage.
+// link is the way from the leader to the storages. They share its faults, but only that of lts is slow.
 type link struct {
-	open           func() (net.Conn, error)
-	lookUp         time.Duration // time to resolve the storage's name
-	bytesPerSecond int           // 0: no limit
+	open, openTeams func() (net.Conn, error)
+	lookUp          time.Duration // time to resolve the storage's name
+	bytesPerSecond  int           // 0: no limit
 
 	down, silent atomic.Int32 // numbers of faults
 
@@ -23,8 +24,12 @@ type link struct {
 	freeAt time.Time // when the bytes that are on their way have crossed
 }
 
-func (l *link) dial(ctx context.Context, _, _ string) (net.Conn, error) {
-	sleep(ctx, l.lookUp)
+func (l *link) dial(ctx context.Context, _, address string) (net.Conn, error) {
+	open, isMain := l.openTeams, strings.HasPrefix(address, mainHost)
+	if isMain {
+		open = l.open
+		sleep(ctx, l.lookUp)
+	}
 	for l.silent.Load() > 0 && sleep(ctx, time.Second) {
 	}
 	switch {
@@ -33,11 +38,11 @@ func (l *link) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	case l.down.Load() > 0:
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	}
-	pipe, err := l.open()
+	pipe, err := open()
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{Conn: pipe, link: l}
+	c := &conn{Conn: pipe, link: l, isMain: isMain}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.conns[c] = struct{}{}
@@ -69,6 +74,7 @@ func (l *link) timeFor(bytes int) time.Duration {
 type conn struct {
 	net.Conn
 	link   *link
+	isMain bool
 	isDead atomic.Bool // bytes were lost, so nothing more arrives
 }
 
@@ -81,7 +87,9 @@ func (c *conn) Write(b []byte) (n int, err error) {
 	}
 	for len(b) > n && err == nil {
 		part := b[n:min(len(b), n+4096)]
-		time.Sleep(c.link.timeFor(len(part)))
+		if c.isMain {
+			time.Sleep(c.link.timeFor(len(part)))
+		}
 		var written int
 		written, err = c.Conn.Write(part)
 		n += written

@@ -28,6 +28,8 @@ type outcome struct {
 	countersAtEnd  fsm.Destination
 	groupCounters  []fsm.Group
 	gaps           []fsm.GapRecord
+	accounts       accounts
+	destinations   map[string]fsm.Destination // all that the world has had
 
 	views    map[*group]*view
 	failures []failure
@@ -72,13 +74,14 @@ const (
 
 // failure is a violation of a check.
 type failure struct {
-	kind   string
-	group  *group
-	target *target // nil, unless it concerns one
-	sample *sample // the same
-	alarm  alarm
-	at     time.Duration
-	text   string
+	kind     string
+	group    *group
+	target   *target // nil, unless it concerns one
+	sample   *sample // the same
+	alarm    alarm
+	delivery *delivery // nil, unless it concerns an account
+	at       time.Duration
+	text     string
 	// withheld is the excuse that it would have in a world with several faults.
 	withheld excuse
 }
@@ -114,6 +117,7 @@ func (o *outcome) check() []failure {
 	o.excused = map[excuse]int{}
 	o.views = map[*group]*view{}
 	o.checkCounted()
+	o.checkAccounts()
 	for _, g := range o.groups {
 		// What delivery has lost or held back is reported once, and not again as a fault of the sources.
 		d := o.stored
@@ -136,6 +140,7 @@ func (o *outcome) check() []failure {
 		v.checkPaths()
 		v.checkHealthy()
 		v.checkSwitchovers()
+		v.checkTakeover()
 		v.checkLive()
 		v.checkUnlike()
 		v.checkStandbysAreCounted()

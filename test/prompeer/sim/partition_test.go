@@ -67,6 +67,7 @@ func (w *world) addSlowJob(g *group, count int) (added []*target) {
 func (p partition) addTo(w *world) (script func()) {
 	old, renamed := p.targets()
 	g := w.addGroup("one", slices.Concat(old, renamed)...)
+	g.isPartitioned = true
 	for _, name := range []string{"a", "b"} {
 		s := w.addServer(g, name, true)
 		s.shards = p.shards

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/golang/snappy"
-	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
@@ -205,16 +204,6 @@ func (s *server) newRequest(ctx context.Context, body []byte) *http.Request {
 	return r
 }
 
-// histogramOf returns a native histogram with so many observations, or a stale marker.
-func histogramOf(m *sample) *histogram.Histogram {
-	if m.isMarker() {
-		return &histogram.Histogram{Sum: stale}
-	}
-	return &histogram.Histogram{
-		Count: uint64(m.value), Sum: m.value, PositiveSpans: []histogram.Span{{Length: 1}}, PositiveBuckets: []int64{int64(m.value)},
-	}
-}
-
 // encode writes one entry for each sample, as Prometheus does.
 func (s *server) encode(batch []*sample) []byte {
 	var v1 prompb.WriteRequest
@@ -225,7 +214,7 @@ func (s *server) encode(batch []*sample) []byte {
 		if s.byLabels {
 			set = labels.NewBuilder(set).Set("__replica__", s.name).Labels()
 		}
-		switch isNative := m.series.kind == native; {
+		switch isNative := m.series.isNative(); {
 		case s.protocol == wire.V2 && isNative:
 			h := writev2.FromIntHistogram(0, m.time, histogramOf(m))
 			v2.Timeseries = append(v2.Timeseries, writev2.TimeSeries{LabelsRefs: symbols.SymbolizeLabels(set, nil), Histograms: []writev2.Histogram{h}})

@@ -19,9 +19,9 @@ const (
 	falseAlarmChance = 0.02
 )
 
-// losesSample reports whether a failure is the loss of a sample of the current source. No rate excuses that.
+// losesSample reports whether a failure is the loss of a sample of the current source, or a leak. No rate excuses that.
 func losesSample(f failure) bool {
-	return f.is(kindMissing, kindUndelivered, kindUndrained, kindPathLoses)
+	return f.is(kindMissing, kindUndelivered, kindUndrained, kindPathLoses, kindAccountLacks, kindLeak)
 }
 
 // faultyWorldsMax returns how many of the worlds may be faulty: a quantile of the Poisson distribution.

@@ -41,6 +41,8 @@ type group struct {
 	hasChangedPath bool              // of a standby
 	hasNewRule     bool              // its servers may get one more rule
 	isKubernetes   bool              // its servers also evaluate slowRule
+	isPartitioned  bool              // a server is cut off for a long time
+	sharesMachine  bool              // its current source dies with the leader, and no other fault chooses it
 
 	mu     sync.Mutex // guards series, and the samples and scrapes of the servers
 	series map[string]*series
@@ -94,7 +96,7 @@ func (g *group) findSeries(set labels.Labels, k kind, t *target) *series {
 	set = labels.NewBuilder(set).Set("cluster", g.id.Name).Labels()
 	key := set.String()
 	if g.series[key] == nil {
-		g.series[key] = &series{labels: set, key: key, kind: k, target: t}
+		g.series[key] = &series{labels: set, key: key, kind: k, form: formOf(set.Get(model.MetricNameLabel)), target: t}
 	}
 	return g.series[key]
 }

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -18,6 +19,7 @@ var (
 	onlyOrdinary   = flag.Bool("ordinary", false, "run only worlds with no fault, or one")
 	onlyKubernetes = flag.Bool("kubernetes", false, "replace the groups of each ordinary world by one pair in Kubernetes")
 	show           = flag.String("show", "", "print the samples of the series whose labels contain this text, and highlander's log")
+	wanted         = flag.String("find", "", "fail only for a kind of failure that contains this text, and stop at the first")
 	showKnown      = flag.String("known", "", "let the known fault of this name fail, to get its story")
 )
 
@@ -30,6 +32,7 @@ func inBubble(t *testing.T, run func(t *testing.T)) {
 var ofSeeds tally
 
 func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // a world needs little memory, so rare collections save CPU time
 	status := m.Run()
 	if ofSeeds.worlds > 0 {
 		fmt.Print(ofSeeds.table(), ofSeeds.failedSeedsText())
@@ -42,6 +45,10 @@ func TestSeeds(t *testing.T) {
 	if *byRate && !*onlyOrdinary {
 		t.Fatal("-by-rate needs -ordinary, because only ordinary worlds have a published rate")
 	}
+	if *wanted != "" {
+		searchSeeds(t)
+		return
+	}
 	ofSeeds = tally{}
 	t.Cleanup(func() {
 		if ofSeeds.worlds == budgetSeeds && *firstSeed == 1 && !*onlyOrdinary {
@@ -51,13 +58,33 @@ func TestSeeds(t *testing.T) {
 			ofSeeds.checkRate(t)
 		}
 	})
-	seed := *firstSeed
-	for range *seeds {
-		if *onlyOrdinary && !isOrdinarySeed(seed) {
-			seed++
-		}
+	for _, seed := range chosenSeeds() {
 		runSeed(t, seed)
-		seed++
+	}
+}
+
+func chosenSeeds() (list []uint64) {
+	for seed := *firstSeed; uint64(len(list)) < *seeds; seed++ {
+		if !*onlyOrdinary || isOrdinarySeed(seed) {
+			list = append(list, seed)
+		}
+	}
+	return list
+}
+
+// searchSeeds runs one world after the other, and fails at the first that has a failure of the wanted kind.
+func searchSeeds(t *testing.T) {
+	for n, seed := range chosenSeeds() {
+		synctest.Test(t, func(t *testing.T) {
+			o := drawWorld(t, seed).run()
+			unknown, _ := o.sortOut(o.check())
+			if slices.ContainsFunc(unknown, func(f failure) bool { return strings.Contains(f.kind, *wanted) }) {
+				t.Fatalf("found in %d worlds, by seed %d:%s", n+1, seed, o.tell(unknown))
+			}
+			if len(unknown) > 0 {
+				t.Logf("seed %d has another failure: %s", seed, unknown[0].kind)
+			}
+		})
 	}
 }
 
@@ -146,6 +173,13 @@ func (o *outcome) showSeries(text *strings.Builder) {
 				} else if strings.Contains(s.key, *show) {
 					fmt.Fprintf(text, "\n%s %v", s.key, m)
 				}
+			}
+		}
+	}
+	for a, list := range o.accounts.arrivals {
+		for _, m := range list {
+			if strings.Contains(a.key, *show) {
+				fmt.Fprintf(text, "\n%v gets %.6g at %v, at %v with a 2xx: %t", a, m.value, momentOf(m.time), m.at, m.accepted)
 			}
 		}
 	}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"cmp"
+	"fmt"
 	"io"
 	"math"
 	"net/http"
@@ -26,12 +27,32 @@ type point struct {
 // remote is a storage with its faults.
 type remote struct {
 	*store.Store
+	ledger *ledger
 
+	failsWith     atomic.Int32 // if it is not 0, a proxy responds to every request with this status
 	busy          atomic.Int32 // requests in progress
 	slowness      atomic.Int64 // each response takes so many nanoseconds longer
 	lostResponses atomic.Int32 // so many of the next requests are carried out, and get no response
 	// lasting may respond instead of the storage. It gets the tenant, and whether the request has samples of a group.
 	lasting atomic.Pointer[func(w http.ResponseWriter, r *http.Request, hasGroup func(string) bool) (isHandled bool)]
+}
+
+func (s *remote) String() string {
+	return fmt.Sprintf("%s, window %v, %v away, %s", s.Name, s.Window, s.Latency, cmp.Or(s.Proxy, "no proxy"))
+}
+
+func (w *world) remotes() []*remote {
+	if w.teams == nil {
+		return []*remote{w.storage}
+	}
+	return []*remote{w.storage, w.teams}
+}
+
+func (w *world) remoteAt(p place) *remote {
+	if p.isMain {
+		return w.storage
+	}
+	return w.teams
 }
 
 func openDB(t testing.TB) *tsdb.DB {
@@ -46,7 +67,14 @@ func accountOf(tenant string) store.Account { return store.Account{Path: "/push"
 func (s *remote) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.busy.Add(1)
 	defer s.busy.Add(-1)
+	if status := s.failsWith.Load(); status != 0 {
+		w.WriteHeader(int(status))
+		return
+	}
 	req := s.Receive(w, r)
+	if req == nil || len(req.Timeseries) == 0 {
+		s.ledger.recordQuestion()
+	}
 	if req == nil {
 		return
 	}
@@ -59,6 +87,7 @@ func (s *remote) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	status, text := s.Handle(w, req)
+	s.ledger.record(req, status)
 	if time.Sleep(s.Latency + time.Duration(s.slowness.Load())); s.lostResponses.Load() > 0 {
 		s.lostResponses.Add(-1)
 		panic(http.ErrAbortHandler)
@@ -70,9 +99,11 @@ func (s *remote) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // database has the samples of a storage by series, in order of time. Series of different tenants differ in `cluster`.
 type database map[string][]point
 
-func (d database) has(key string, p point) bool {
-	i, found := slices.BinarySearchFunc(d[key], p.time, func(q point, t int64) int { return cmp.Compare(q.time, t) })
-	return found && math.Float64bits(d[key][i].value) == math.Float64bits(p.value)
+func (d database) has(key string, p point) bool { return hasPoint(d[key], p) }
+
+func hasPoint(list []point, p point) bool {
+	i, found := slices.BinarySearchFunc(list, p.time, func(q point, t int64) int { return cmp.Compare(q.time, t) })
+	return found && math.Float64bits(list[i].value) == math.Float64bits(p.value)
 }
 
 // query reads all samples of a storage. Of several with the same time, it returns the first.

@@ -6,8 +6,9 @@ import (
 	"fmt"
 	"hash/fnv"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
-	"strings"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -42,29 +43,38 @@ const (
 type world struct {
 	t      testing.TB
 	seed   uint64
-	random *rand.Rand // only the goroutine of the run uses it
+	dice   // only the goroutine of the run uses it
 	logger *slog.Logger
 	logs   bytes.Buffer
 
 	groups  []*group
 	cluster *cluster
 	link    *link
-	storage *remote
+	storage *remote // of the destination lts
+	teams   *remote // of the other destinations, if there are any
 	// direct is a storage of the same kind that gets each batch at the moment it is accepted, and has no fault.
-	direct        *store.Store
-	ageLimit      time.Duration
-	deadline      time.Duration // the destination's batch_send_deadline
-	claimedWindow time.Duration
+	direct  *store.Store
+	options // of lts
 
 	// isOrdinary says that it has no fault, or one. Then hardly anything is excused.
 	isOrdinary bool
 	script     func() // causes the faults that heal
 	faults     sync.WaitGroup
-	lasting    string // the fault that stays until the servers stop
+	lasting    string         // the fault that stays until the servers stop
+	operator   func()         // changes the destinations meanwhile
+	background sync.WaitGroup // what runs beside the faults, and does not delay the lasting one
+
+	// cluster.changing guards these.
+	versions       []version
+	deliveries     []deliveryStart
+	forgotten      map[string]fsm.Destination // as they were last
+	lastName       int
+	hasLostMachine bool
 
 	mu          sync.Mutex
 	story       []event
 	alarms      []alarm
+	lastLane    map[string]time.Duration // by destination, see noteLanes
 	logged      map[string][]loggedPoint // what the log has accepted, by series
 	switchovers map[fsm.GroupID][]fsm.PastSwitchover
 }
@@ -83,6 +93,7 @@ const eventWorld = "world"
 type loggedPoint struct {
 	point
 	at     time.Duration
+	index  uint64
 	isLate bool // it is in a late batch
 }
 
@@ -120,12 +131,19 @@ func (w *world) offsetOf(interval time.Duration, texts ...string) time.Duration 
 	return time.Duration(w.hash(texts...)%uint64(interval.Milliseconds())) * time.Millisecond
 }
 
-func pick[T comparable](w *world, choices ...T) T { return choices[w.random.IntN(len(choices))] }
+// dice is a stream of random choices.
+type dice struct{ random *rand.Rand }
 
-func (w *world) oneIn(n int) bool { return w.random.IntN(n) == 0 }
+func (d *dice) below(n int) int { return d.random.IntN(n) }
 
-func (w *world) between(from, to time.Duration) time.Duration {
-	return (from + time.Duration(w.random.Int64N(int64(to-from)))).Truncate(time.Millisecond)
+func pick[T comparable](d interface{ below(n int) int }, choices ...T) T {
+	return choices[d.below(len(choices))]
+}
+
+func (d *dice) oneIn(n int) bool { return d.below(n) == 0 }
+
+func (d *dice) between(from, to time.Duration) time.Duration {
+	return (from + time.Duration(d.random.Int64N(int64(to-from)))).Truncate(time.Millisecond)
 }
 
 func (w *world) note(e event) {
@@ -136,8 +154,9 @@ func (w *world) note(e event) {
 
 func newEmptyWorld(t testing.TB, seed uint64) *world {
 	w := &world{
-		t: t, seed: seed, random: rand.New(rand.NewPCG(seed, 0)), logged: map[string][]loggedPoint{},
-		switchovers: map[fsm.GroupID][]fsm.PastSwitchover{}, script: func() {},
+		t: t, seed: seed, dice: dice{rand.New(rand.NewPCG(seed, 0))}, logged: map[string][]loggedPoint{},
+		switchovers: map[fsm.GroupID][]fsm.PastSwitchover{}, script: func() {}, operator: func() {},
+		forgotten: map[string]fsm.Destination{}, lastLane: map[string]time.Duration{},
 	}
 	w.logger = slog.New(slog.NewTextHandler(&w.logs, nil))
 	return w
@@ -150,11 +169,10 @@ type setup struct {
 	bytesPerSecond int
 	lookUp         time.Duration // the time of a DNS look-up
 
-	// The destination's settings.
-	ageLimit      time.Duration
-	deadline      time.Duration // batch_send_deadline
-	claimedWindow time.Duration // out_of_order_time_window, which the storage may not have
-	isNewestFirst bool
+	options // of lts
+
+	teams   store.Kind // the second storage
+	further entries    // its destinations
 }
 
 // build adds storages, link and cluster to the groups.
@@ -162,55 +180,41 @@ func (w *world) build(s setup) {
 	for _, g := range w.groups {
 		w.note(event{kind: eventWorld, text: g.describe(), group: g})
 	}
-	w.storage = &remote{Store: store.New(w.t, s.storage)}
+	w.storage = &remote{Store: store.New(w.t, s.storage), ledger: newLedger(true)}
 	w.direct = store.New(w.t, s.storage)
 	w.link = &link{
 		open: pipes.Serve(w.t, w.storage), conns: map[*conn]struct{}{}, bytesPerSecond: s.bytesPerSecond, lookUp: s.lookUp,
 	}
-	w.ageLimit = s.ageLimit
-	w.deadline = s.deadline
-	w.claimedWindow = s.claimedWindow
-	w.note(event{kind: eventWorld, text: fmt.Sprintf("%d nodes; %s, window %v, %v away, %d bytes/s",
-		s.nodes, s.storage.Name, s.storage.Window, s.storage.Latency, s.bytesPerSecond)})
-	w.cluster = newCluster(w, s.nodes, w.configure(s))
+	w.note(event{kind: eventWorld, text: fmt.Sprintf("%d nodes; %s, %d bytes/s", s.nodes, w.storage, s.bytesPerSecond)})
+	if len(s.further) > 0 {
+		w.teams = &remote{Store: store.New(w.t, s.teams), ledger: newLedger(false)}
+		w.link.openTeams = pipes.Serve(w.t, w.teams)
+		w.note(event{kind: eventWorld, text: fmt.Sprint("the second storage: ", w.teams)})
+	}
+	w.options = s.options
+	if s.lookUp > 0 {
+		w.timeout = 2 * time.Minute
+	}
+	lts := entry{name: destination, host: mainHost, path: accountOf("").Path, options: w.options}
+	w.versions = []version{{entries: append(entries{lts}, s.further...)}}
+	w.cluster = newCluster(w, s.nodes, w.configure())
 }
 
-// configure writes a configuration file, and leaves all else at the product's defaults.
-func (w *world) configure(s setup) hlserver.DataPath {
-	keys := []string{"name: " + destination, "url: http://storage.example/push"}
-	if s.lookUp > 0 {
-		keys = append(keys, "remote_timeout: 2m")
-	}
-	var queue []string
-	if s.ageLimit > 0 {
-		queue = append(queue, "sample_age_limit: "+s.ageLimit.String())
-	}
-	if s.deadline > 0 {
-		queue = append(queue, "batch_send_deadline: "+s.deadline.String())
-	}
-	if s.claimedWindow > 0 {
-		keys = append(keys, "out_of_order_time_window: "+s.claimedWindow.String())
-	}
-	if s.isNewestFirst {
-		keys = append(keys, "newest_first: true")
-	}
-	keys = append(keys, "queue_config: {"+strings.Join(queue, ", ")+"}")
-	var overrides []string
-	for _, g := range w.groups {
-		if !g.isFill {
-			overrides = append(overrides, "{groups: ["+g.id.Name+"], fill: false}")
-		}
-	}
-	text := fmt.Sprintf("{sources: {overrides: [%s]}, remote_write: [{%s}]}", strings.Join(overrides, ", "), strings.Join(keys, ", "))
+// configure returns the settings of the first configuration file.
+func (w *world) configure() hlserver.DataPath {
+	text := w.file(w.versions[0].entries)
 	w.note(event{kind: eventWorld, text: text})
-	c, _, err := config.Parse([]byte(text))
-	expect.NoError(w.t, err)
-	settings := hlserver.NewDataPath(&c)
+	settings := hlserver.NewDataPath(parseConfig(text))
 	if w.seed%3 != 0 {
 		settings.Ingest.WarmSeries = 1
 		w.note(event{kind: eventWorld, text: "followers keep their tables warm"})
 	}
 	return settings
+}
+
+func parseConfig(text string) *config.Config {
+	c, _, err := config.Parse([]byte(text))
+	return expect.Value(&c, err)
 }
 
 // addGroup adds a group with fills, and without servers.
@@ -252,6 +256,9 @@ func (g *group) describe() string {
 		if t.isPod() {
 			text += fmt.Sprintf(", %s from %v until %v", t, t.born, t.deleted)
 		}
+		if t.histogram != 0 {
+			text += fmt.Sprintf(", %s with %s", t, t.histogram)
+		}
 	}
 	text += fmt.Sprintf(", %s, %d samples a request", g.servers[0].userAgent(), g.servers[0].samplesPerSend)
 	text += fmt.Sprintf(", agents %t, by labels %t:", g.servers[0].isAgent, g.servers[0].byLabels)
@@ -262,7 +269,7 @@ func (g *group) describe() string {
 }
 
 // noteAccepted records a batch that the log has accepted, and writes it to the direct storage.
-func (w *world) noteAccepted(b fsm.Batch, isLate bool) {
+func (w *world) noteAccepted(b fsm.Batch, index uint64, isLate bool) {
 	raw := expect.Value(b.Decompress(nil))
 	if b.Protocol == wire.V2 {
 		raw = expect.Value(wire.ToV1(nil, raw))
@@ -276,10 +283,21 @@ func (w *world) noteAccepted(b fsm.Batch, isLate bool) {
 	for _, series := range req.Timeseries {
 		key := series.ToLabels(&builder, nil).String()
 		for _, m := range series.Samples {
-			w.logged[key] = append(w.logged[key], loggedPoint{point{m.Timestamp, m.Value}, w.now(), isLate})
+			w.logged[key] = append(w.logged[key], loggedPoint{point{m.Timestamp, m.Value}, w.now(), index, isLate})
 		}
 		for _, h := range series.Histograms {
-			w.logged[key] = append(w.logged[key], loggedPoint{point{h.Timestamp, h.Sum}, w.now(), isLate})
+			w.logged[key] = append(w.logged[key], loggedPoint{point{h.Timestamp, h.Sum}, w.now(), index, isLate})
+		}
+	}
+}
+
+// noteLanes records which destinations have a lane beside the common one, such as for a failing tenant.
+func (w *world) noteLanes(all []fsm.Destination) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for i := range all {
+		if len(all[i].Tenants) > 0 {
+			w.lastLane[all[i].Name] = w.now()
 		}
 	}
 }
@@ -299,8 +317,10 @@ func (w *world) noteSwitchover(g fsm.Group) {
 	w.switchovers[g.ID] = append(w.switchovers[g.ID], change)
 }
 
-func (w *world) servers() (all []*server) {
-	for _, g := range w.groups {
+func (w *world) servers() []*server { return serversOf(w.groups) }
+
+func serversOf(groups []*group) (all []*server) {
+	for _, g := range groups {
 		all = append(all, g.servers...)
 	}
 	return all
@@ -324,11 +344,13 @@ func (w *world) run() *outcome {
 	}
 	time.Sleep(warmUp)
 	w.faults.Wait()
+	w.background.Go(w.operator)
 	w.script()
 	w.faults.Wait()
 	o.calm = w.now()
 	w.startLastingFault()
 	time.Sleep(settling)
+	w.background.Wait()
 	o.end = w.now()
 	o.atEnd = query(w.storage.Store)
 	o.countersAtEnd, _ = c.state.Load().Destination(destination)
@@ -338,10 +360,8 @@ func (w *world) run() *outcome {
 	}
 	w.endLastingFault()
 	time.Sleep(2*time.Minute + w.deadline) // a standby that stops last may still take over
-	for deadline := w.now() + draining; w.now() < deadline; time.Sleep(10 * time.Second) {
-		if o.counters, _ = c.state.Load().Destination(destination); o.counters.Backlog.Entries == 0 {
-			break
-		}
+	for deadline := w.now() + draining; w.now() < deadline && w.hasBacklog(); {
+		time.Sleep(10 * time.Second)
 	}
 	stopWatchingPaths() // only now: another path may have brought the last request of a standby
 	c.depose()
@@ -350,5 +370,19 @@ func (w *world) run() *outcome {
 	o.counters, _ = c.state.Load().Destination(destination)
 	o.groupCounters, o.stored, o.direct = c.state.Load().Groups(), query(w.storage.Store), query(w.direct)
 	o.gaps, _ = c.state.Load().Gaps()
+	o.stored = o.withSourcesForms(o.stored)
+	o.accounts = o.readAccounts()
+	o.destinations = maps.Clone(w.forgotten)
+	for _, d := range c.state.Load().Destinations() {
+		o.destinations[d.Name] = d
+	}
 	return o
+}
+
+// hasBacklog reports whether samples wait for a destination that is configured.
+func (w *world) hasBacklog() bool {
+	return slices.ContainsFunc(w.inForce(), func(e entry) bool {
+		d, _ := w.cluster.state.Load().Destination(e.name)
+		return d.Backlog.Entries > 0
+	})
 }

@@ -1,0 +1,95 @@
+package sim
+
+import (
+	"slices"
+	"time"
+)
+
+// This file says where a sample belongs, by these rules alone:
+//
+//   - A destination owes the samples that the log accepts while it is configured, and that its rules keep at that time.
+//   - A backlog is sent with the present settings. So it may go to a later account, or be dropped by a later rule.
+//   - The exception is a series that has moved to another destination. The former account must still get its backlog.
+//   - A new name with the same login continues a destination. A destination that is removed keeps its backlog.
+
+// changeTakes is for how long after a change new samples may still follow the former configuration.
+const changeTakes = 2 * time.Second
+
+// route says what one destination must and may do with a sample.
+type route struct {
+	name   string  // of the destination when the log accepted the sample
+	places []place // where it may arrive
+	isOwed bool    // it must arrive at one of them
+	// mustConvert says that custom buckets count only as classic series.
+	mustConvert bool
+
+	id int
+	// The versions from first to last were in force while the sample may have been waiting.
+	first, last int
+	moved       int // the version that has moved its series to another destination, or 0
+}
+
+// versionOf returns the version that was in force when the log accepted a sample.
+func (w *world) versionOf(p loggedPoint) int {
+	n := len(w.versions) - 1
+	for w.versions[n].index >= p.index {
+		n--
+	}
+	return n
+}
+
+func (w *world) routeOf(id int, g *group, s *series, p loggedPoint) route {
+	n := w.versionOf(p)
+	r := route{id: id, first: n, last: n}
+	allow := func(e *entry) {
+		if e != nil && e.keeps(s) && !slices.Contains(r.places, e.placeFor(g)) {
+			r.places = append(r.places, e.placeFor(g))
+		}
+	}
+	for before := n; before > 0 && p.at <= w.versions[before].ended+changeTakes; before-- {
+		allow(w.versions[before-1].find(id))
+	}
+	if n+1 < len(w.versions) && w.versions[n].find(id) == nil && p.at >= w.versions[n+1].began {
+		n++ // the destination is being added, and may be registered already
+	}
+	e := w.versions[n].find(id)
+	if e == nil {
+		return r
+	}
+	allow(e)
+	r.name = e.name
+	r.isOwed = n == r.first && e.keeps(s)
+	r.mustConvert = e.convertsBuckets || e.withoutNative
+	for r.last = n; r.last+1 < len(w.versions) && w.versions[r.last+1].cursors[r.name] < p.index; r.last++ {
+		before, next := w.versions[r.last].entries, w.versions[r.last+1].entries
+		if e = next.find(id); e == nil {
+			break
+		}
+		allow(e)
+		taker := next.keeperBesides(id, s)
+		switch {
+		case e.keeps(s):
+			r.moved = 0
+		case taker == nil:
+			r.isOwed = false
+		case r.moved > 0:
+		case before.find(id).keeps(s) && before.keeperBesides(id, s) == nil:
+			r.moved = r.last + 1
+		default:
+			r.isOwed = false
+		}
+	}
+	return r
+}
+
+// destinationIDs returns the ids of all entries that the world has had.
+func (w *world) destinationIDs() (ids []int) {
+	for _, v := range w.versions {
+		for _, e := range v.entries {
+			if !slices.Contains(ids, e.id) {
+				ids = append(ids, e.id)
+			}
+		}
+	}
+	return ids
+}
