@@ -3,5 +3,6 @@
 //
 //	list_test.go       the mutations, each with the tests that must catch it
 //	verify_test.go     those of verify and refill
+//	worlds_test.go     those that the simulator's random worlds must catch
 //	mutations_test.go  applies them
 package mutations

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"flag"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -26,13 +27,30 @@ type mutation struct {
 }
 
 // tests are those of a directory that match a pattern of `go test -run`.
-type tests struct{ dir, pattern string }
+type tests struct {
+	dir, pattern string
+	search       search
+}
 
-func in(dir, names string) tests { return tests{dir, "^Test(" + names + ")$"} }
+// search makes the simulator look for one kind of failure in a few worlds.
+type search struct {
+	kind string
+	seed uint64
+}
+
+func in(dir, names string) tests { return tests{dir: dir, pattern: "^Test(" + names + ")$"} }
+
+const simulator = "test/prompeer/sim"
 
 // scenario names one of the simulator.
 func scenario(name string) tests {
-	return tests{"test/prompeer/sim", "^TestScenarios$/^" + regexp.QuoteMeta(strings.ReplaceAll(name, " ", "_")) + "$"}
+	return tests{dir: simulator, pattern: "^TestScenarios$/^" + regexp.QuoteMeta(strings.ReplaceAll(name, " ", "_")) + "$"}
+}
+
+// worldsFrom names the simulator's worlds from a seed on, one of which must have a failure whose kind contains a text.
+// After a change of the generator, the simulator's flag -find finds a new seed.
+func worldsFrom(seed uint64, kind string) tests {
+	return tests{dir: simulator, pattern: "^TestSeeds$", search: search{kind, seed}}
 }
 
 func TestMutations(t *testing.T) {
@@ -83,6 +101,9 @@ func (m mutation) writeOverlay(t *testing.T) string {
 
 func (s tests) run(t *testing.T, flags ...string) (output string, isPassed bool) {
 	args := append([]string{"test", "-count=1", "-vet=off", "-failfast", "-timeout=3m", "-run", s.pattern}, flags...)
+	if s.search.kind != "" {
+		args = append(args, "-seeds=3", fmt.Sprint("-first-seed=", s.search.seed), "-find="+s.search.kind)
+	}
 	command := exec.CommandContext(t.Context(), "go", args...)
 	command.Dir = filepath.Join(harness.Root(), s.dir)
 	text, err := command.CombinedOutput()
