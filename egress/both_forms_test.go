@@ -108,3 +108,18 @@ func TestExemplarsOfBothFormsArriveInVersion2(t *testing.T) {
 		})
 	}
 }
+
+func TestBothFormsAreSentOnceAfterAClockWasAhead(t *testing.T) {
+	run(t, "", func(t *testing.T) {
+		got := contents{}
+		c, _ := newRig(t, got.accept)
+		c.lead(c.egress(to("lts")))
+		now := time.Now().UnixMilli()
+		for _, at := range []int64{now + 2*time.Hour.Milliseconds(), now, now + 15_000, now + 30_000} {
+			c.writeAs(wire.V2, customBuckets("h", at, 1))
+			c.writeAs(wire.V2, floatSample("h_sum", at, 9))
+			c.drained(t, "lts")
+		}
+		expect.Equal(t, "samples of h_sum", len(got["h_sum"]), 4)
+	})
+}

@@ -92,8 +92,13 @@ func (list spans) with(ms int64) spans {
 	return append(slices.Clip(list), next)
 }
 
+// isFarAheadOf reports whether a time shows that the source's clock has been set back, or the source replaced. The spans
+// would otherwise hide all samples until that clock has caught up.
+func (list spans) isFarAheadOf(ms int64) bool { return list.newest()-spansMemory.Milliseconds() > ms }
+
+// newerOf returns b, unless a is a little ahead of it.
 func newerOf(a, b spans) spans {
-	if b.newest() > a.newest() {
+	if b.newest() > a.newest() || len(b) > 0 && a.isFarAheadOf(b.newest()) {
 		return b
 	}
 	return a
@@ -154,6 +159,9 @@ func (r Receipt) add(l *layouts, body *wire.Request, i int, isConverted bool) co
 		return copies{}
 	}
 	before := r.find(l, own)
+	if c := &body.Series[i].Counts; c.Samples() > 0 && before.isFarAheadOf(c.MaxTime) {
+		before = nil
+	}
 	after := before
 	if r[l] == nil {
 		r[l] = map[form]spans{}
