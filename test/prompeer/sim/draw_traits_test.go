@@ -53,7 +53,23 @@ func (w *world) drawHistograms(d *dice) (hasBothForms bool) {
 	for range min(len(targets), pick(d, 1, 2)) {
 		pick(d, targets...).histogram = pick(d, classicForm, customForm, customForm, bothForms, bothForms, bothForms)
 	}
+	for _, g := range w.groups {
+		if g.unlike.keepsCurrent {
+			shareHistograms(g.targets)
+		}
+	}
 	return slices.ContainsFunc(targets, func(t *target) bool { return t.histogram == bothForms })
+}
+
+// shareHistograms gives an endpoint the same metrics under its old and its new labels.
+func shareHistograms(targets []*target) {
+	for _, t := range targets {
+		for _, twin := range targets {
+			if twin.instance == t.instance {
+				twin.histogram |= t.histogram
+			}
+		}
+	}
 }
 
 func (w *world) drawDestinations(d *dice, s *setup, hasBothForms bool) {

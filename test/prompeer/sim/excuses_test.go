@@ -667,11 +667,16 @@ func (o *outcome) excuseForUndelivered(g *group, lacking int) excuse {
 }
 
 // excuseForUnendedForm is for a stale marker of custom buckets that ends no classic series. The marker has no bounds, and
-// a delivery that has begun since the last converted value was accepted does not know them.
+// a delivery that has begun since the last converted value was accepted does not know them. Or the marker ends
+// only the classic series, after a source with remote write 1.0 has sent the histogram in its native form.
 func (o *outcome) excuseForUnendedForm(d delivery) excuse {
 	converted := o.lastConverted(d)
 	hasNewLeader := o.deliveries[len(o.deliveries)-1].at > converted
-	return excuseIf(hasNewLeader || d.id != 0 && o.versions[len(o.versions)-1].began > converted, unendedForm)
+	hasBeenNative := slices.ContainsFunc(d.places, func(to place) bool {
+		native := o.accounts.stored[address{to, d.series.key}]
+		return converted > 0 && isOpenAt(native, d.logged.time) && len(o.switchovers[d.group.id]) > 1
+	})
+	return excuseIf(hasNewLeader || hasBeenNative || d.id != 0 && o.versions[len(o.versions)-1].began > converted, unendedForm)
 }
 
 // lastConverted returns when the log accepted the last value before a stale marker that has arrived as classic series.

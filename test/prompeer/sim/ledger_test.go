@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
+	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/highlander-io/highlander/test/prompeer/store"
 )
@@ -37,9 +39,11 @@ type ledger struct {
 	mu       sync.Mutex
 	keys     map[uint64]string // by the hash of the labels
 	arrivals map[address][]arrival
-	// questions has the moments of requests in which the storage has found no series. From such a response, highlander
-	// may learn that the storage needs another protocol or form. It then sends again what its cursor has not passed.
-	questions []time.Duration
+	// questions has the moments of the first request, of the first with histograms, and of those in which the
+	// storage has found no series. At these, highlander may find that the storage needs another protocol or form. It then
+	// sends again what its cursor has not passed.
+	questions     []time.Duration
+	hasHistograms bool
 }
 
 func newLedger(isMain bool) *ledger {
@@ -64,8 +68,11 @@ func (l *ledger) recordQuestion() {
 func (l *ledger) record(r *store.Request, status int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	floats, histograms := r.Samples()
-	one := arrival{at: time.Since(epoch), accepted: status == http.StatusNoContent, isAlone: floats+histograms == 1}
+	one := arrival{at: time.Since(epoch), accepted: status == http.StatusNoContent, isAlone: hasOneSample(r)}
+	if isFirst := !l.hasHistograms && hasHistogram(r); isFirst || len(l.arrivals) == 0 {
+		l.hasHistograms = isFirst
+		l.questions = append(l.questions, one.at)
+	}
 	var b labels.ScratchBuilder
 	for i := range r.Timeseries {
 		series := &r.Timeseries[i]
@@ -85,6 +92,22 @@ func (l *ledger) record(r *store.Request, status int) {
 		}
 		l.arrivals[a] = list
 	}
+}
+
+// hasHistogram reports whether a request has a native histogram, or a series into which one may have been converted.
+func hasHistogram(r *store.Request) bool {
+	return slices.ContainsFunc(r.Timeseries, func(s prompb.TimeSeries) bool {
+		return len(s.Histograms) > 0 || slices.ContainsFunc(s.Labels, func(l prompb.Label) bool { return formOf(l.Value) != 0 })
+	})
+}
+
+// hasOneSample reports whether a request has only one sample, which its source may have sent several times.
+func hasOneSample(r *store.Request) bool {
+	if floats, histograms := r.Samples(); histograms > 0 || len(r.Timeseries) != 1 {
+		return floats+histograms == 1
+	}
+	list := r.Timeseries[0].Samples
+	return len(list) > 0 && list[0].Timestamp == list[len(list)-1].Timestamp
 }
 
 // accounts is what the storages were sent, and what they have in the end.
