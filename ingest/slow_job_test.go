@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest"
 	"github.com/highlander-io/highlander/ingest/tracker"
 	"github.com/highlander-io/highlander/test/expect"
@@ -127,4 +128,44 @@ func TestSiteWithOnlySlowJobsFailsOver(t *testing.T) {
 		c.scrape(2*slowInterval, a, b)
 		c.expectWhole(a, b)
 	})
+}
+
+// The standby scrapes a target of the slow job every second, and one of its shards sends only every five seconds. The current source
+// dies when the standby buffer has dropped a part of these scrapes.
+func TestBackfillTakesNoHalfScrapeOfASlowJob(t *testing.T) {
+	t.Parallel()
+	const targets = 40
+	for _, diesAt := range []int{1085, 1090} {
+		runFills(t, fmt.Sprint("after ", diesAt, " s"), 1, func(c *cluster) {
+			a, b := c.newScrapers()
+			slowA, slowB := c.newSlowJob("a", targets), c.newSlowJob("b", targets)
+			for i := range targets {
+				slowA.targets[i].next = c.now().Add(time.Duration(i) * time.Second)
+				slowB.targets[i].next = slowA.targets[i].next.Add(time.Minute)
+			}
+			servers := []*scraper{b, slowB, a, slowA}
+			for second := range diesAt + 60 {
+				if second == diesAt {
+					servers = servers[:2]
+				}
+				slowB.shards[1].isStuck = second%5 != 0
+				slowB.shards[0].due, slowB.shards[1].due = c.now(), c.now()
+				c.scrape(time.Second, servers...)
+			}
+			c.current("g", "b")
+
+			seriesByTarget := map[string]int{}
+			for _, s := range c.stored() {
+				if target := s.label("instance"); s.Batch.Flags&fsm.FlagBackfill != 0 && len(target) == len("t100") {
+					seriesByTarget[target]++
+				}
+			}
+			if backfilled := len(seriesByTarget); backfilled == 0 || backfilled == targets {
+				c.Errorf("the backfill has %d of %d scrapes, expected the later ones", backfilled, targets)
+			}
+			for target, series := range seriesByTarget {
+				expect.Equal(c, "backfilled series of "+target, series, len(slowB.metrics)+1)
+			}
+		})
+	}
 }

@@ -78,10 +78,13 @@ type Request struct {
 	Hashes []uint64
 	// BufferedAt is when the request entered the standby buffer, in Unix milliseconds. It is 0 for a live request.
 	BufferedAt int64
+	// DroppedUpTo is the time of the last scrape of which the standby buffer may have dropped another part, or 0.
+	DroppedUpTo int64
 }
 
 // ForRequest returns the cutoffs for the series of one request, by their hashes. Those of a buffered request are later if the
-// log already has samples of the series from the new source. Four kinds of series have a rule of their own:
+// log already has samples of the series from the new source, or if its scrapes may be incomplete. Four kinds of series have a
+// rule of their own:
 //
 //   - An alert or the result of a recording rule that the old source did not have begins at the switchover.
 //   - Any other series that the log lacks has no cutoff unless the old source has delivered the request's period; see unlogged.go.
@@ -116,6 +119,9 @@ func (c *Cutoffs) ForRequest(r Request, pushed Pushed) func(hash uint64) int64 {
 		}
 		if isBuffered {
 			cutoff = max(cutoff, c.backfilledUpTo(hash))
+		}
+		if r.DroppedUpTo != 0 {
+			cutoff = max(cutoff, r.DroppedUpTo)
 		}
 		return cutoff
 	}

@@ -71,7 +71,9 @@ func (m *Merger) backfill(ctx context.Context, s *switchover, items []*standby.I
 func (m *Merger) newBackfilled(s *switchover, it *standby.Item) *backfilled {
 	rq := &decode.Request{Options: m.deps.Options().Decode, Source: s.source, Protocol: it.Protocol}
 	rq.SetID(it.ID)
-	return &backfilled{write: write{Request: rq, item: it, epoch: s.change.Epoch, flags: fsm.FlagBackfill, switchover: s}}
+	w := write{Request: rq, item: it, epoch: s.change.Epoch, flags: fsm.FlagBackfill, switchover: s}
+	w.droppedUpTo = m.edgeOf(s.source).droppedUpTo(it)
+	return &backfilled{write: w}
 }
 
 // readAhead does the work for a buffered request that does not depend on the requests before it, so it can run in

@@ -135,7 +135,10 @@ func (m *Merger) TidyBuffer() {
 	latest := m.deps.Standbys.LatestArrival().UnixMicro()
 	m.tables.openForStandbys(buffered)
 	forgotten := m.deps.Tracker.TakeForgotten()
+	edges := make(map[standby.Source]bufferEdge, len(buffered))
+	defer m.edges.Store(&edges)
 	for _, s := range buffered {
+		edges[s] = m.edgeOf(s)
 		if m.deps.Tracker.IsResting(s.Group) && !forgotten.Has(s.Group, s.Name) {
 			continue
 		}
@@ -155,6 +158,9 @@ func (m *Merger) TidyBuffer() {
 			before -= spareSlack.Microseconds()
 		}
 		requests := m.dropBefore(s, before)
+		if requests > 0 {
+			edges[s] = m.edgeAfterDrop(s, n)
+		}
 		if n.isForgotten && m.deps.Lines.Allow() {
 			m.deps.Logger.Warn("a silent source is forgotten, and its buffered requests are dropped",
 				"tenant", s.Group.Tenant, "group", s.Group.Name, "source", s.Name, "requests", requests)

@@ -4,6 +4,7 @@
 //
 //	write.go            a request of the current source: through the cutoffs and the table into the log
 //	buffer.go           a request of a standby: into the standby buffer, and out when it is no longer needed
+//	buffer_edge.go      the oldest buffered requests, which may have only the rest of a scrape
 //	switchover*.go      the steps of a switchover: cutoffs, backfill, live requests, the end of the cutoffs
 //	successor.go        whether the new source is a replica; backfill.go writes its buffered requests
 //	table*.go           which groups have a table of series, and how it is built, fed and kept up to date

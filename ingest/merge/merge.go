@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -75,6 +76,7 @@ type Merger struct {
 	since       time.Time
 	switchovers *switchovers
 	tables      *tables
+	edges       atomic.Pointer[map[standby.Source]bufferEdge] // TidyBuffer replaces the map
 }
 
 // New returns the Merger for a node that was just elected. It takes over the switchovers that earlier leaders have not

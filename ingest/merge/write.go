@@ -22,6 +22,8 @@ type write struct {
 	switchover *switchover   // whose cutoffs apply; nil: none
 	item       *standby.Item // in a backfill
 
+	droppedUpTo int64 // in a backfill; see cutoff.Request.DroppedUpTo
+
 	// prepare sets these.
 	parts        []wire.Part // bodies of the request's batches
 	passed       []uint64    // in a backfill, the hashes of the series that have samples above their cutoffs
@@ -44,6 +46,7 @@ func (w *write) forCutoffs() cutoff.Request {
 	r := cutoff.Request{Request: &w.Scan.Request, Hashes: w.Hashes()}
 	if w.isBackfill() {
 		r.BufferedAt = w.item.Arrived / 1000
+		r.DroppedUpTo = w.droppedUpTo
 	}
 	return r
 }
