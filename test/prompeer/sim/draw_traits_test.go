@@ -128,8 +128,8 @@ func (w *world) changeAtRandom(d *dice, ways []way) {
 		defer w.failTeams(pick[int32](d, http.StatusServiceUnavailable, http.StatusServiceUnavailable, http.StatusTooManyRequests))()
 		time.Sleep(d.between(0, 2*time.Minute))
 	}
-	for range pick(d, 0, 1, 2, 2, 3, 3, 4) {
-		time.Sleep(d.between(0, 40*time.Second))
+	for range pick(d, 0, 1, 2, 3, 3, 4, 5) {
+		time.Sleep(d.between(0, 30*time.Second))
 		w.changeOnce(d, pick(d, ways...))
 	}
 	time.Sleep(d.between(0, time.Minute))
@@ -144,7 +144,7 @@ func (w *world) changeOnce(d *dice, how way) {
 	e, team := pick(d, further[0], pick(d, further...)), pick(d, allTeams...)
 	change := func(text string, edit edit) { w.change(how, e.name+" "+text, edit) }
 	addTeam := func() { w.change(how, "a team is added", w.addTeam(team, pick(d, "", "", "", "", aliasHost))) }
-	if len(further) == 1 && d.oneIn(3) {
+	if len(further) == 1 && d.oneIn(2) {
 		addTeam()
 		return
 	}
