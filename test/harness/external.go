@@ -168,13 +168,19 @@ type VictoriaMetrics struct {
 	Web     string
 	Process *Process
 
-	t    testing.TB
-	args []string
+	t       testing.TB
+	args    []string
+	program string
 }
 
 // StartVictoriaMetrics starts a server and waits until it answers.
 func StartVictoriaMetrics(t testing.TB, args ...string) *VictoriaMetrics {
-	v := &VictoriaMetrics{Web: Address(FreePort()), t: t}
+	return StartVictoriaMetricsAt(t, Debian(t, "victoria-metrics", "victoria-metrics"), args...)
+}
+
+// StartVictoriaMetricsAt starts the version that is at a path.
+func StartVictoriaMetricsAt(t testing.TB, program string, args ...string) *VictoriaMetrics {
+	v := &VictoriaMetrics{Web: Address(FreePort()), t: t, program: program}
 	v.args = append([]string{
 		"-httpListenAddr=" + v.Web, "-storageDataPath=" + t.TempDir(),
 		"-retentionPeriod=100y", "-memory.allowedBytes=256MB", "-search.latencyOffset=1s", // by default queries do not see the last 30 s
@@ -185,7 +191,7 @@ func StartVictoriaMetrics(t testing.TB, args ...string) *VictoriaMetrics {
 
 // Start starts the server, also after it was ended: its data stays.
 func (v *VictoriaMetrics) Start() {
-	v.Process = StartServer(v.t, "victoria-metrics", "http://"+v.Web+"/health", nil, Debian(v.t, "victoria-metrics", "victoria-metrics"), v.args...)
+	v.Process = StartServer(v.t, "victoria-metrics", "http://"+v.Web+"/health", nil, v.program, v.args...)
 }
 
 // Stop ends the server with SIGTERM, so that it first writes its data to disk.

@@ -63,10 +63,8 @@ func startVictoriaMetricsWith(t *testing.T, args ...string) storage {
 
 // startNewVictoriaMetrics starts a version that takes native histograms.
 func startNewVictoriaMetrics(t *testing.T) storage {
-	web := harness.Address(harness.FreePort())
-	harness.StartServer(t, "victoria-metrics", "http://"+web+"/health", nil, expect.OptionalProgram(t, "HIGHLANDER_VERIFY_VICTORIAMETRICS"),
-		"-httpListenAddr="+web, "-storageDataPath="+t.TempDir(), "-search.latencyOffset=1ms")
-	return storage{write: "http://" + web + "/api/v1/write", query: "http://" + web, hasHistograms: true, isSplitting: true}
+	vm := harness.StartVictoriaMetricsAt(t, expect.OptionalProgram(t, "HIGHLANDER_VERIFY_VICTORIAMETRICS"), "-search.latencyOffset=1ms")
+	return storage{write: vm.WriteURL(), query: "http://" + vm.Web, flush: vm.Flush, hasHistograms: true, isSplitting: true}
 }
 
 func startCortex(t *testing.T) storage { return startCortexWith(t) }
