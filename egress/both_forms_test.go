@@ -123,3 +123,24 @@ func TestBothFormsAreSentOnceAfterAClockWasAhead(t *testing.T) {
 		expect.Equal(t, "samples of h_sum", len(got["h_sum"]), 4)
 	})
 }
+
+// The storage has been replaced, and the source sends its last 40 minutes again.
+func TestBothFormsThatAreSentAgainArriveInOneForm(t *testing.T) {
+	run(t, "", func(t *testing.T) {
+		got := contents{}
+		c, _ := newRig(t, got.accept)
+		c.lead(c.egress(to("lts")))
+		const scrapes = 40
+		began := time.Now().Add(-scrapes * time.Minute)
+		for range 2 {
+			clear(got)
+			for n := range scrapes {
+				at := began.Add(time.Duration(n) * time.Minute).UnixMilli()
+				c.writeAs(wire.V2, customBuckets("h", at, 1))
+				c.writeAs(wire.V2, floatSample("h_sum", at, 9))
+				c.drained(t, "lts")
+			}
+			expect.Equal(t, "samples of h_sum", len(got["h_sum"]), scrapes)
+		}
+	})
+}

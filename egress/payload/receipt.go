@@ -139,7 +139,7 @@ type copies struct {
 func (c copies) of(series uint64) func(ms int64, isStale bool) bool {
 	stored := c.receipt.find(c.layouts, form{c.histogram, series})
 	return func(ms int64, isStale bool) bool {
-		return ms > c.ownUpTo && (stored.has(ms) || isStale && stored.surrounds(ms))
+		return ms > c.ownUpTo && !stored.isFarAheadOf(ms) && (stored.has(ms) || isStale && stored.surrounds(ms))
 	}
 }
 
