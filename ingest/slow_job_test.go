@@ -130,42 +130,57 @@ func TestSiteWithOnlySlowJobsFailsOver(t *testing.T) {
 	})
 }
 
-// The standby scrapes a target of the slow job every second, and one of its shards sends only every five seconds. The current source
-// dies when the standby buffer has dropped a part of these scrapes.
+const splitTargets = 40
+
+// backfillSplitScrapes lets the standby scrape a target of a slow job every second, with a shard that sends only every five seconds.
+// The current source dies when the standby buffer has dropped the first of these scrapes. The result is the number of backfilled
+// series of each target.
+func (c *cluster) backfillSplitScrapes(diesAt int) map[string]int {
+	a, b := c.newScrapers()
+	slowA, slowB := c.newSlowJob("a", splitTargets), c.newSlowJob("b", splitTargets)
+	for i := range splitTargets {
+		slowA.targets[i].next = c.now().Add(time.Duration(i) * time.Second)
+		slowB.targets[i].next = slowA.targets[i].next.Add(time.Minute)
+	}
+	servers := []*scraper{b, slowB, a, slowA}
+	for second := range diesAt + 60 {
+		if second == diesAt {
+			servers = servers[:2]
+		}
+		slowB.shards[1].isStuck = second%5 != 0
+		slowB.shards[0].due, slowB.shards[1].due = c.now(), c.now()
+		c.scrape(time.Second, servers...)
+	}
+	c.current("g", "b")
+
+	seriesByTarget := map[string]int{}
+	for _, s := range c.stored() {
+		if target := s.label("instance"); s.Batch.Flags&fsm.FlagBackfill != 0 && len(target) == len("t100") {
+			seriesByTarget[target]++
+		}
+	}
+	return seriesByTarget
+}
+
 func TestBackfillTakesNoHalfScrapeOfASlowJob(t *testing.T) {
 	t.Parallel()
-	const targets = 40
 	for _, diesAt := range []int{1085, 1090} {
 		runFills(t, fmt.Sprint("after ", diesAt, " s"), 1, func(c *cluster) {
-			a, b := c.newScrapers()
-			slowA, slowB := c.newSlowJob("a", targets), c.newSlowJob("b", targets)
-			for i := range targets {
-				slowA.targets[i].next = c.now().Add(time.Duration(i) * time.Second)
-				slowB.targets[i].next = slowA.targets[i].next.Add(time.Minute)
-			}
-			servers := []*scraper{b, slowB, a, slowA}
-			for second := range diesAt + 60 {
-				if second == diesAt {
-					servers = servers[:2]
-				}
-				slowB.shards[1].isStuck = second%5 != 0
-				slowB.shards[0].due, slowB.shards[1].due = c.now(), c.now()
-				c.scrape(time.Second, servers...)
-			}
-			c.current("g", "b")
-
-			seriesByTarget := map[string]int{}
-			for _, s := range c.stored() {
-				if target := s.label("instance"); s.Batch.Flags&fsm.FlagBackfill != 0 && len(target) == len("t100") {
-					seriesByTarget[target]++
-				}
-			}
-			if backfilled := len(seriesByTarget); backfilled == 0 || backfilled == targets {
-				c.Errorf("the backfill has %d of %d scrapes, expected the later ones", backfilled, targets)
+			seriesByTarget := c.backfillSplitScrapes(diesAt)
+			if backfilled := len(seriesByTarget); backfilled == 0 || backfilled == splitTargets {
+				c.Errorf("the backfill has %d of %d scrapes, expected the later ones", backfilled, splitTargets)
 			}
 			for target, series := range seriesByTarget {
-				expect.Equal(c, "backfilled series of "+target, series, len(slowB.metrics)+1)
+				expect.Equal(c, "backfilled series of "+target, series, 4)
 			}
 		})
 	}
+}
+
+// Without fills, nothing shows that the log has no need for the oldest buffered scrapes.
+func TestBackfillWithoutFillsTakesTheOldestScrapesOfASlowJob(t *testing.T) {
+	t.Parallel()
+	runCase(t, "", 1, func(c *cluster) {
+		expect.Equal(c, "backfilled series of the oldest whole scrape", c.backfillSplitScrapes(1085)["t107"], 4)
+	}, func(o *ingest.Options) { o.Policy.Fill = false })
 }

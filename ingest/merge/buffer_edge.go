@@ -22,11 +22,12 @@ type bufferEdge struct {
 }
 
 // edgeAfterDrop returns the edge that remains when the requests that the current source has passed are dropped. It
-// ends where the table's requests begin, because their samples may be missing from the log.
+// ends where the table's requests begin, because their samples may be missing from the log. Without fills, that is true
+// of all requests, and there is no edge.
 func (m *Merger) edgeAfterDrop(s standby.Source, n bufferNeeds) bufferEdge {
 	_, epoch, _ := m.deps.State.Current(s.Group)
 	reached, isKnown := m.deps.Tracker.DeliveredUpTo(s.Group, epoch)
-	if !isKnown || n.isForgotten || m.deps.Tracker.IsSpare(s.Group, s.Name) {
+	if !isKnown || n.isForgotten || !m.tables.isFilling(s.Group) || m.deps.Tracker.IsSpare(s.Group, s.Name) {
 		return bufferEdge{}
 	}
 	return bufferEdge{
