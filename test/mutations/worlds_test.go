@@ -35,6 +35,6 @@ var ofWorlds = []mutation{
 		file:     "ingest/tracker/decide.go",
 		old:      "cmp.Or(interval, unseen.usualInterval())",
 		new:      "unseen.usualInterval()",
-		caughtBy: worldsFrom(860019, "died with the leader"),
+		caughtBy: worldsFrom(9505071, "died with the leader"),
 	},
 }

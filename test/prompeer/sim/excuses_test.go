@@ -674,9 +674,10 @@ func (o *outcome) excuseForUnendedForm(d delivery) excuse {
 	hasNewLeader := o.deliveries[len(o.deliveries)-1].at > converted
 	hasBeenNative := slices.ContainsFunc(d.places, func(to place) bool {
 		native := o.accounts.stored[address{to, d.series.key}]
-		return converted > 0 && isOpenAt(native, d.logged.time) && len(o.switchovers[d.group.id]) > 1
+		return isOpenAt(native, d.logged.time) && len(o.switchovers[d.group.id]) > 1
 	})
-	return excuseIf(hasNewLeader || hasBeenNative || d.id != 0 && o.versions[len(o.versions)-1].began > converted, unendedForm)
+	isChanged := d.id != 0 && o.versions[d.last].began > converted
+	return excuseIf(converted > 0 && (hasNewLeader || hasBeenNative || isChanged), unendedForm)
 }
 
 // lastConverted returns when the log accepted the last value before a stale marker that has arrived as classic series.

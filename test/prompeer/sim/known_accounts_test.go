@@ -26,7 +26,7 @@ var knownOfAccounts = []knownFault{
 	{
 		name:     "moved-and-empty-disk",
 		scenario: "a team is added in an outage, and a node with an empty disk then leads",
-		explains: lostAfterMove(func(m move) bool { return m.world.hadLeaderWithout(m.moved - 1) }),
+		explains: lostAfterMove(func(m move) bool { return m.world.hadLeaderWithout(m.moved-1, m.last) }),
 	},
 	{
 		// A reload would be refused. After a restart the former rules are gone, and no gap is listed.
@@ -70,12 +70,12 @@ var knownOfAccounts = []knownFault{
 		explains: func(v *view, f failure) bool {
 			d := f.delivery
 			if f.is(kindLeak) {
-				added := v.firstVersionWith(d)
-				return d.logged.index <= v.versions[added].index && v.hadLeaderWithout(added-1)
+				replaced := v.replacementBefore(d)
+				return d.logged.index <= v.versions[replaced].index && v.hadLeaderWithout(replaced-1, v.versionAt(d.arrival.at))
 			}
 			// What has gone to the other account is no longer in the backlog of the removed entry.
-			isRemoved := d.last+1 < len(v.versions) && v.versions[d.last+1].find(d.id) == nil
-			return f.is(kindAccountLacks, kindUnendedForm) && isRemoved && v.hadLeaderWithout(d.last)
+			isReplaced := d.last+1 < len(v.versions) && v.versions[d.last+1].find(d.id) == nil && v.isReplacement(d.last+1)
+			return f.is(kindAccountLacks, kindUnendedForm) && isReplaced && v.hadLeaderWithout(d.last, len(v.versions))
 		},
 	},
 	{
@@ -92,7 +92,8 @@ var knownOfAccounts = []knownFault{
 		// Each lane remembers the bounds of histograms for itself. A marker in another lane than the last value is not converted.
 		name: "marker-in-another-lane",
 		explains: func(v *view, f failure) bool {
-			return f.is(kindUnendedForm) && v.lastLane[f.delivery.name] > v.lastConverted(*f.delivery)
+			converted := v.lastConverted(*f.delivery)
+			return f.is(kindUnendedForm) && converted > 0 && v.lastLane[f.delivery.name] > converted
 		},
 	},
 }
@@ -135,9 +136,35 @@ func (m move) losesFormerRules(isCertain func(version) bool) bool {
 	})
 }
 
-// hadLeaderWithout reports whether a node has delivered whose disk had replaced one that ran a version.
-func (w *world) hadLeaderWithout(version int) bool {
-	return version >= 0 && slices.ContainsFunc(w.deliveries, func(s deliveryStart) bool { return s.knowsFrom > version })
+// hadLeaderWithout reports whether a node has delivered whose disk was emptied after a version, up to the last one.
+func (w *world) hadLeaderWithout(version, last int) bool {
+	isWithout := func(s deliveryStart) bool { return s.knowsFrom > version && s.knowsFrom <= last }
+	return version >= 0 && slices.ContainsFunc(w.deliveries, isWithout)
+}
+
+// versionAt returns the last version whose change had begun at a moment.
+func (w *world) versionAt(at time.Duration) (n int) {
+	for n+1 < len(w.versions) && w.versions[n+1].began <= at {
+		n++
+	}
+	return n
+}
+
+// isReplacement reports whether a version has put a new entry in the place of another.
+func (w *world) isReplacement(n int) bool {
+	before, after := w.versions[n-1].entries, w.versions[n].entries
+	return len(before) == len(after) && !slices.EqualFunc(before, after, func(a, b entry) bool { return a.id == b.id })
+}
+
+// replacementBefore returns the version in which the entry that has sent a leaked sample replaced another, or 0.
+func (w *world) replacementBefore(d *delivery) int {
+	for _, e := range w.versions[w.firstVersionWith(d)].entries {
+		added := slices.IndexFunc(w.versions, func(v version) bool { return v.find(e.id) != nil })
+		if e.placeFor(d.group) == d.address.place && added > 0 && w.isReplacement(added) {
+			return added
+		}
+	}
+	return 0
 }
 
 // firstVersionWith returns the first version that sends a leaked series to its place, or 0.
