@@ -177,19 +177,21 @@ func (w *world) firstVersionWith(d *delivery) int {
 // isPlainRename reports whether a destination has changed only its name while a sample waited, has no lanes and no
 // newest_first, and its two names are the only ones that its storage has had.
 func (o *outcome) isPlainRename(d *delivery) bool {
-	former, last, names := o.versions[d.first].find(d.id), o.inForce().find(d.id), 0
+	former, last, names := o.versions[d.first].find(d.id), o.inForce().find(d.id), map[string]bool{}
 	for _, v := range o.versions[d.first:] {
 		if e := v.find(d.id); e.name == d.name {
 			former = e
 		}
 	}
-	for _, state := range o.destinations {
-		if state.URL == former.url() {
-			names++
+	for _, v := range o.versions {
+		for _, e := range v.entries {
+			if e.url() == former.url() {
+				names[e.name] = true
+			}
 		}
 	}
 	hasLanes := len(o.destinations[d.name].Tenants) > 0
-	return names == 2 && last.url() == former.url() && last.hasAccountOf(former) && !last.isNewestFirst && !hasLanes
+	return len(names) == 2 && last.url() == former.url() && last.hasAccountOf(former) && !last.isNewestFirst && !hasLanes
 }
 
 // inTeamsOutage returns a scenario in which the second storage fails, and some changes then come half a minute apart.
