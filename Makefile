@@ -3,7 +3,7 @@
 # make test-full  the same with the slow tests, which -short skips; another name for `make test SHORT=`
 # make test-integration  the other tests of every change: real peers, faults, upgrades, the simulator (installs Debian packages as root)
 # make test-release  test-full, test-integration, and the tests that need not run with every change.
-#              Takes two hours; its stages, such as `make test-release-faults`, can also run separately
+#              Its stages, such as `make test-release-faults`, can also run separately
 # make test-realtime  automatic refills and a remote site's outages, with real programs and real waiting times; takes an hour
 # make race    the fast package tests under the race detector; `make race-full` adds the slow ones
 # make check   format, vet, a build for macOS, lint, race, a short run of every fuzz target, known vulnerabilities
@@ -86,10 +86,10 @@ deps:
 	scripts/deps
 
 # Tests wait most of the time, for elections above all. So four packages are tested at once, also on two cores. The packages
-# with clusters of real processes follow: two at once, each with four clusters. A release's tests have loads that would
-# starve their neighbours, so their packages run one after another.
+# with clusters of real processes follow, eight clusters at once: two packages with four each. A release's tests have loads
+# that would starve another package, so their packages run one after another, with eight each.
 # Their results are never taken from the cache, which does not notice a new binary.
-CLUSTERS = -p $(if $(HIGHLANDER_RELEASE),1,2) -parallel 4 -count=1
+CLUSTERS = $(if $(HIGHLANDER_RELEASE),-p 1 -parallel 8,-p 2 -parallel 4) -count=1
 
 # The timeouts only end a package that hangs: on a busy machine one takes several times as long as usual.
 # All is compiled as the binary is, so that nothing is compiled twice; and vetted once.
