@@ -158,9 +158,7 @@ func (m *Merger) TidyBuffer() {
 			before -= spareSlack.Microseconds()
 		}
 		requests := m.dropBefore(s, before)
-		if requests > 0 {
-			edges[s] = m.edgeAfterDrop(s, n)
-		}
+		edges[s] = m.edgeAfterDrop(s, n)
 		if n.isForgotten && m.deps.Lines.Allow() {
 			m.deps.Logger.Warn("a silent source is forgotten, and its buffered requests are dropped",
 				"tenant", s.Group.Tenant, "group", s.Group.Name, "source", s.Name, "requests", requests)

@@ -31,12 +31,12 @@ func (m *Merger) edgeAfterDrop(s standby.Source, n bufferNeeds) bufferEdge {
 		return bufferEdge{}
 	}
 	return bufferEdge{
-		arrivedBefore: min(n.delivered+edgeLength.Microseconds(), n.tableFrom),
+		arrivedBefore: min(n.delivered+edgeLength.Microseconds(), n.tableFrom, n.latest+1),
 		scrapedUpTo:   reached - m.deps.Options().Margin.Milliseconds(),
 	}
 }
 
-// edgeOf returns the edge of a source's buffer. It is zero if this leader has dropped none of its requests.
+// edgeOf returns the edge of a source's buffer. It is zero until this leader knows how far the current source is.
 func (m *Merger) edgeOf(s standby.Source) bufferEdge {
 	if edges := m.edges.Load(); edges != nil {
 		return (*edges)[s]
