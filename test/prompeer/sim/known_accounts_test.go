@@ -69,13 +69,14 @@ var knownOfAccounts = []knownFault{
 		scenario: "an entry is replaced by another account in an outage, and a node with an empty disk then leads",
 		explains: func(v *view, f failure) bool {
 			d := f.delivery
-			if f.is(kindLeak) {
-				replaced := v.replacementBefore(d)
-				return d.logged.index <= v.versions[replaced].index && v.hadLeaderWithout(replaced-1, v.versionAt(d.arrival.at))
-			}
-			// What has gone to the other account is no longer in the backlog of the removed entry.
-			isReplaced := d.last+1 < len(v.versions) && v.versions[d.last+1].find(d.id) == nil && v.isReplacement(d.last+1)
-			return f.is(kindAccountLacks, kindUnendedForm) && isReplaced && v.hadLeaderWithout(d.last, len(v.versions))
+			return slices.ContainsFunc(v.successions(), func(s succession) bool {
+				if f.is(kindLeak) {
+					isOlder := d.logged.index <= v.versions[s.added].index
+					return isOlder && v.hasSentTo(s.heir, d) && v.hadLeaderWithout(s.last, v.versionAt(d.arrival.at))
+				}
+				// What has gone to the other account is no longer in the backlog of the removed entry.
+				return f.is(kindAccountLacks, kindUnendedForm) && s.removed == d.id && v.hadLeaderWithout(s.last, len(v.versions))
+			})
 		},
 	},
 	{
@@ -150,21 +151,36 @@ func (w *world) versionAt(at time.Duration) (n int) {
 	return n
 }
 
-// isReplacement reports whether a version has put a new entry in the place of another.
-func (w *world) isReplacement(n int) bool {
-	before, after := w.versions[n-1].entries, w.versions[n].entries
-	return len(before) == len(after) && !slices.EqualFunc(before, after, func(a, b entry) bool { return a.id == b.id })
+// succession is an entry that has been removed, and a later one with its URL.
+type succession struct {
+	removed, heir int // ids
+	last, added   int // the last version with the first entry, and the first in which the second has that URL
 }
 
-// replacementBefore returns the version in which the entry that has sent a leaked sample replaced another, or 0.
-func (w *world) replacementBefore(d *delivery) int {
-	for _, e := range w.versions[w.firstVersionWith(d)].entries {
-		added := slices.IndexFunc(w.versions, func(v version) bool { return v.find(e.id) != nil })
-		if e.placeFor(d.group) == d.address.place && added > 0 && w.isReplacement(added) {
-			return added
+func (w *world) successions() (list []succession) {
+	for last, v := range w.versions[:len(w.versions)-1] {
+		for _, e := range v.entries {
+			if w.versions[last+1].find(e.id) != nil {
+				continue
+			}
+			isHeir := func(other entry) bool { return v.find(other.id) == nil && other.url() == e.url() }
+			for added := last + 1; added < len(w.versions); added++ {
+				if i := slices.IndexFunc(w.versions[added].entries, isHeir); i >= 0 {
+					list = append(list, succession{e.id, w.versions[added].entries[i].id, last, added})
+					break
+				}
+			}
 		}
 	}
-	return 0
+	return list
+}
+
+// hasSentTo reports whether an entry has ever had the place at which a leaked sample arrived.
+func (w *world) hasSentTo(id int, d *delivery) bool {
+	return slices.ContainsFunc(w.versions, func(v version) bool {
+		e := v.find(id)
+		return e != nil && e.placeFor(d.group) == d.address.place
+	})
 }
 
 // firstVersionWith returns the first version that sends a leaked series to its place, or 0.
