@@ -144,3 +144,22 @@ func TestBothFormsThatAreSentAgainArriveInOneForm(t *testing.T) {
 		}
 	})
 }
+
+func TestFormThatIsFarAheadInABacklogHasItsCopies(t *testing.T) {
+	run(t, "", func(t *testing.T) {
+		got := contents{}
+		c, _ := newRig(t, got.accept)
+		c.lead(c.egress(to("lts")))
+		const scrapes = 40
+		began := time.Now().Add(-scrapes * time.Minute)
+		at := func(n int) int64 { return began.Add(time.Duration(n) * time.Minute).UnixMilli() }
+		for n := range scrapes {
+			c.writeAs(wire.V2, customBuckets("h", at(n), 1))
+		}
+		for n := range scrapes {
+			c.writeAs(wire.V2, floatSample("h_sum", at(n), 9))
+		}
+		c.drained(t, "lts")
+		expect.Equal(t, "samples of h_sum", len(got["h_sum"]), scrapes)
+	})
+}

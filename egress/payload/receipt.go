@@ -20,7 +20,7 @@ type Receipt map[*layouts]map[form]spans
 // form is a converted histogram, or one of its classic series as the source itself sends it.
 type form struct {
 	histogram uint64 // hash of the native labels
-	series    uint64 // hash of the suffix and le, or one of the two constants
+	series    uint64 // hash of the suffix and le, or one of the constants
 }
 
 // marker returns the key under which the time of the form's last stale marker is kept.
@@ -29,6 +29,7 @@ func (f form) marker() form { return form{f.histogram, ^f.series} }
 const (
 	convertedForm  = iota
 	anyClassicForm // the spans of the newest classic series, so that a histogram without any needs one look-up
+	wentBack       // the newest time that a form had before it went far back
 )
 
 // spans has the times of a form's recent values, oldest first. A form may have holes that the other one fills, for
@@ -138,8 +139,12 @@ type copies struct {
 // A stale marker that the other form has passed is one too: the storage would refuse it as out of order.
 func (c copies) of(series uint64) func(ms int64, isStale bool) bool {
 	stored := c.receipt.find(c.layouts, form{c.histogram, series})
+	wentBackFrom := c.receipt.find(c.layouts, form{c.histogram, wentBack}).newest()
 	return func(ms int64, isStale bool) bool {
-		return ms > c.ownUpTo && !stored.isFarAheadOf(ms) && (stored.has(ms) || isStale && stored.surrounds(ms))
+		if ms < wentBackFrom && stored.isFarAheadOf(ms) { // the other form will go back too, and be left out in favour of this one
+			return false
+		}
+		return ms > c.ownUpTo && (stored.has(ms) || isStale && stored.surrounds(ms))
 	}
 }
 
@@ -158,14 +163,15 @@ func (r Receipt) add(l *layouts, body *wire.Request, i int, isConverted bool) co
 	if !isForm {
 		return copies{}
 	}
-	before := r.find(l, own)
-	if c := &body.Series[i].Counts; c.Samples() > 0 && before.isFarAheadOf(c.MaxTime) {
-		before = nil
-	}
-	after := before
 	if r[l] == nil {
 		r[l] = map[form]spans{}
 	}
+	before := r.find(l, own)
+	if c := &body.Series[i].Counts; c.Samples() > 0 && before.isFarAheadOf(c.MaxTime) {
+		r[l][form{own.histogram, wentBack}] = spans(nil).with(before.newest())
+		before = nil
+	}
+	after := before
 	for s := range body.Layouts(i) {
 		if s.IsStale {
 			r[l][own.marker()] = spans(nil).with(s.Time)
