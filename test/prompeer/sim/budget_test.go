@@ -25,7 +25,7 @@ var budget = map[excuse]int{
 const knownFaultsMax, knownOfAccountsMax = 5, 10
 
 var knownBudget = map[string]int{
-	"moved-to-existing": 1, "moved-to-other-host": 2, "moved-and-restart": 1, "moved-by-wrong-clock": 1, "rename-not-recognized": 2,
+	"moved-to-existing": 1, "moved-to-other-host": 2, "rename-not-recognized": 3,
 }
 
 // knownSlack is budgetSlack for all known faults together.

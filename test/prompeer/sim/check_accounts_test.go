@@ -95,7 +95,7 @@ func (o *outcome) checkArrived(id int) {
 				case s.form == customForm && value.IsStaleNaN(p.value):
 					o.blameDelivery(d, o.excuseForUnendedForm(d), kindUnendedForm, "%s: %s at %v", d.name, key, momentOf(p.time))
 				default:
-					o.blameDelivery(d, noExcuse, kindAccountLacks, "%s does not deliver %s at %v to %v; %+v",
+					o.blameDelivery(d, excuseIf(o.isFilledInOtherForm(d), standIn), kindAccountLacks, "%s does not deliver %s at %v to %v; %+v",
 						d.name, key, momentOf(p.time), d.places, o.destinations[d.name])
 				}
 			}
@@ -127,6 +127,25 @@ func (o *outcome) hasArrived(d delivery, partKeys []string) bool {
 		return isConverted && has(d.series.key, d.logged.point)
 	}
 	return isConverted || !d.mustConvert && has(d.series.key, d.logged.point)
+}
+
+// isFilledInOtherForm reports whether a sample is a stale marker of a classic series, while a fill has replaced the marker
+// of the same histogram's custom buckets. The converted fill then continues the series.
+func (o *outcome) isFilledInOtherForm(d delivery) bool {
+	if d.series.form != classicForm || !value.IsStaleNaN(d.logged.value) {
+		return false
+	}
+	for _, s := range d.group.series {
+		if s.target != d.series.target || s.form != customForm {
+			continue
+		}
+		logged := o.logged[s.key]
+		next := slices.IndexFunc(logged, func(p loggedPoint) bool { return p.time >= d.logged.time })
+		if next > 0 && !value.IsStaleNaN(logged[next-1].value) && !value.IsStaleNaN(logged[next].value) {
+			return true
+		}
+	}
+	return false
 }
 
 // isOpenAt reports whether the last sample of a series before a time is a value.
