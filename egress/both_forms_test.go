@@ -3,6 +3,7 @@ package egress_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -124,24 +125,34 @@ func TestBothFormsAreSentOnceAfterAClockWasAhead(t *testing.T) {
 	})
 }
 
-// The storage has been replaced, and the source sends its last 40 minutes again.
-func TestBothFormsThatAreSentAgainArriveInOneForm(t *testing.T) {
+// The storage has been replaced, and the source sends its last 40 minutes again, one form after the other.
+func TestBothFormsThatAreSentAgainArrive(t *testing.T) {
 	run(t, "", func(t *testing.T) {
 		got := contents{}
 		c, _ := newRig(t, got.accept)
 		c.lead(c.egress(to("lts")))
 		const scrapes = 40
 		began := time.Now().Add(-scrapes * time.Minute)
-		for range 2 {
-			clear(got)
-			for n := range scrapes {
-				at := began.Add(time.Duration(n) * time.Minute).UnixMilli()
-				c.writeAs(wire.V2, customBuckets("h", at, 1))
-				c.writeAs(wire.V2, floatSample("h_sum", at, 9))
-				c.drained(t, "lts")
-			}
-			expect.Equal(t, "samples of h_sum", len(got["h_sum"]), scrapes)
+		at := func(n int) int64 { return began.Add(time.Duration(n) * time.Minute).UnixMilli() }
+		for n := range scrapes {
+			c.writeAs(wire.V2, customBuckets("h", at(n), 1))
+			c.writeAs(wire.V2, floatSample("h_sum", at(n), 9))
 		}
+		c.drained(t, "lts")
+		clear(got)
+		for n := range scrapes {
+			c.writeAs(wire.V2, floatSample("h_sum", at(n), 9))
+		}
+		for n := range scrapes {
+			c.writeAs(wire.V2, customBuckets("h", at(n), 1))
+		}
+		c.drained(t, "lts")
+		times := map[string]bool{}
+		for _, sample := range got["h_sum"] {
+			_, at, _ := strings.Cut(sample, "@")
+			times[at] = true
+		}
+		expect.Equal(t, "scrapes of h_sum", len(times), scrapes)
 	})
 }
 

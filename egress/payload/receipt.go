@@ -29,7 +29,6 @@ func (f form) marker() form { return form{f.histogram, ^f.series} }
 const (
 	convertedForm  = iota
 	anyClassicForm // the spans of the newest classic series, so that a histogram without any needs one look-up
-	wentBack       // the newest time that a form had before it went far back
 )
 
 // spans has the times of a form's recent values, oldest first. A form may have holes that the other one fills, for
@@ -93,9 +92,13 @@ func (list spans) with(ms int64) spans {
 	return append(slices.Clip(list), next)
 }
 
-// isFarAheadOf reports whether a time shows that the source's clock has been set back, or the source replaced. The spans
-// would otherwise hide all samples until that clock has caught up.
-func (list spans) isFarAheadOf(ms int64) bool { return list.newest()-spansMemory.Milliseconds() > ms }
+// isFarAheadOf reports whether the spans are from a clock that was ahead, and a time shows that it has been set back. They
+// would otherwise hide all samples until that clock has caught up. Spans in the past stay, because an older time is then
+// a late sample or a repeat.
+func (list spans) isFarAheadOf(ms int64) bool {
+	limit := list.newest() - spansMemory.Milliseconds()
+	return limit > ms && limit > time.Now().UnixMilli()
+}
 
 // newerOf returns b, unless a is a little ahead of it.
 func newerOf(a, b spans) spans {
@@ -139,11 +142,7 @@ type copies struct {
 // A stale marker that the other form has passed is one too: the storage would refuse it as out of order.
 func (c copies) of(series uint64) func(ms int64, isStale bool) bool {
 	stored := c.receipt.find(c.layouts, form{c.histogram, series})
-	wentBackFrom := c.receipt.find(c.layouts, form{c.histogram, wentBack}).newest()
 	return func(ms int64, isStale bool) bool {
-		if ms < wentBackFrom && stored.isFarAheadOf(ms) { // the other form will go back too, and be left out in favour of this one
-			return false
-		}
 		return ms > c.ownUpTo && (stored.has(ms) || isStale && stored.surrounds(ms))
 	}
 }
@@ -168,7 +167,6 @@ func (r Receipt) add(l *layouts, body *wire.Request, i int, isConverted bool) co
 	}
 	before := r.find(l, own)
 	if c := &body.Series[i].Counts; c.Samples() > 0 && before.isFarAheadOf(c.MaxTime) {
-		r[l][form{own.histogram, wentBack}] = spans(nil).with(before.newest())
 		before = nil
 	}
 	after := before
