@@ -3,6 +3,7 @@ package merge
 import (
 	"time"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/ingest/standby"
 )
 
@@ -22,12 +23,13 @@ type bufferEdge struct {
 }
 
 // edgeAfterDrop returns the edge that remains when the requests that the current source has passed are dropped. It
-// ends where the table's requests begin, because their samples may be missing from the log. Without fills, that is true
-// of all requests, and there is no edge.
+// ends where the table's requests begin, because their samples may be missing from the log. Without fills, or with a
+// full table, that is true of all requests, and there is no edge.
 func (m *Merger) edgeAfterDrop(s standby.Source, n bufferNeeds) bufferEdge {
 	_, epoch, _ := m.deps.State.Current(s.Group)
 	reached, isKnown := m.deps.Tracker.DeliveredUpTo(s.Group, epoch)
-	if !isKnown || n.isForgotten || !m.tables.isFilling(s.Group) || m.deps.Tracker.IsSpare(s.Group, s.Name) {
+	holdsMissing := m.tables.isFilling(s.Group) && !m.tables.isFull(s.Group)
+	if !isKnown || !holdsMissing || n.isForgotten || m.deps.Tracker.IsSpare(s.Group, s.Name) {
 		return bufferEdge{}
 	}
 	return bufferEdge{
@@ -50,4 +52,12 @@ func (e bufferEdge) droppedUpTo(it *standby.Item) int64 {
 		return e.scrapedUpTo
 	}
 	return 0
+}
+
+// isFull reports whether a group's table is out of memory, so that it does not hold all samples that the log lacks.
+func (f *tables) isFull(id fsm.GroupID) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	g := f.groups[id]
+	return g != nil && g.status.IsFull
 }
