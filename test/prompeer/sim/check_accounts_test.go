@@ -196,7 +196,8 @@ func (o *outcome) checkRefusalsAreCounted(lost []delivery) {
 			counted += countLosses(state)
 		}
 	}
-	if d := lost[0]; counted < uint64(len(lost)) {
+	if counted < uint64(len(lost)) {
+		d := slices.MaxFunc(lost, func(a, b delivery) int { return cmp.Compare(a.moved, b.moved) }) // a move may be the cause
 		o.blameDelivery(d, noExcuse, kindUnreported, "%s lacks %d samples, such as %s at %v; %+v",
 			d.name, len(lost), d.series.key, momentOf(d.logged.time), o.destinations[d.name])
 	}

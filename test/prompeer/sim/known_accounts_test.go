@@ -151,7 +151,7 @@ func (w *world) versionAt(at time.Duration) (n int) {
 	return n
 }
 
-// succession is an entry that has been removed, and a later one with its URL.
+// succession is an entry whose name is no longer configured, and a later one with its URL.
 type succession struct {
 	removed, heir int // ids
 	last, added   int // the last version with the first entry, and the first in which the second has that URL
@@ -160,7 +160,7 @@ type succession struct {
 func (w *world) successions() (list []succession) {
 	for last, v := range w.versions[:len(w.versions)-1] {
 		for _, e := range v.entries {
-			if w.versions[last+1].find(e.id) != nil {
+			if next := w.versions[last+1].find(e.id); next != nil && next.name == e.name {
 				continue
 			}
 			isHeir := func(other entry) bool { return v.find(other.id) == nil && other.url() == e.url() }
