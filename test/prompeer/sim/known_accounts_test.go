@@ -151,10 +151,10 @@ func (w *world) versionAt(at time.Duration) (n int) {
 	return n
 }
 
-// succession is an entry whose name is no longer configured, and a later one with its URL.
+// succession is an entry whose name is no longer configured, and another one that is later alone at its URL.
 type succession struct {
 	removed, heir int // ids
-	last, added   int // the last version with the first entry, and the first in which the second has that URL
+	last, added   int // the last version with the first entry, and the first in which the second is alone there
 }
 
 func (w *world) successions() (list []succession) {
@@ -163,10 +163,11 @@ func (w *world) successions() (list []succession) {
 			if next := w.versions[last+1].find(e.id); next != nil && next.name == e.name {
 				continue
 			}
-			isHeir := func(other entry) bool { return v.find(other.id) == nil && other.url() == e.url() }
+			isElsewhere := func(other entry) bool { return other.url() != e.url() }
 			for added := last + 1; added < len(w.versions); added++ {
-				if i := slices.IndexFunc(w.versions[added].entries, isHeir); i >= 0 {
-					list = append(list, succession{e.id, w.versions[added].entries[i].id, last, added})
+				alike := slices.DeleteFunc(slices.Clone(w.versions[added].entries), isElsewhere)
+				if len(alike) == 1 && alike[0].id != e.id {
+					list = append(list, succession{e.id, alike[0].id, last, added})
 					break
 				}
 			}
