@@ -154,7 +154,7 @@ func (w *world) versionAt(at time.Duration) (n int) {
 // succession is an entry whose name is no longer configured, and another one that is later alone at its URL.
 type succession struct {
 	removed, heir int // ids
-	last, added   int // the last version with the first entry, and the first in which the second is alone there
+	last, added   int // the last version with the first entry, and one in which the second is alone there
 }
 
 func (w *world) successions() (list []succession) {
@@ -168,7 +168,6 @@ func (w *world) successions() (list []succession) {
 				alike := slices.DeleteFunc(slices.Clone(w.versions[added].entries), isElsewhere)
 				if len(alike) == 1 && alike[0].id != e.id {
 					list = append(list, succession{e.id, alike[0].id, last, added})
-					break
 				}
 			}
 		}

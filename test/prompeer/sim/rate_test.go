@@ -13,8 +13,8 @@ import (
 var byRate = flag.Bool("by-rate", false, "with -ordinary: fail only for a lost sample, or for a failure rate above the published one")
 
 const (
-	// publishedRate is the share of ordinary worlds that fail or meet a known fault, according to test/README.md.
-	publishedRate = 0.01
+	// publishedRate is the share of ordinary worlds that fail or meet a known fault, according to docs/guarantees.md.
+	publishedRate = 0.012
 	// falseAlarmChance is how often a run may exceed its limit although the true rate is the published one.
 	falseAlarmChance = 0.02
 )
