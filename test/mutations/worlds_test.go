@@ -21,7 +21,7 @@ var ofWorlds = []mutation{
 		file:     "egress/payload/divide.go",
 		old:      "if in.Shape.Pieces == 1 && in.Newest.classic.isConverted {",
 		new:      "if false {",
-		caughtBy: worldsFrom(9503021, "stores a sample twice"),
+		caughtBy: worldsFrom(9603001, "stores a sample twice"),
 	},
 	{
 		name:     "the handshake never recognizes VictoriaMetrics",
