@@ -139,6 +139,7 @@ func TestBothFormsThatAreSentAgainArrive(t *testing.T) {
 			c.writeAs(wire.V2, floatSample("h_sum", at(n), 9))
 		}
 		c.drained(t, "lts")
+		expect.Equal(t, "samples of h_sum at first", len(got["h_sum"]), scrapes)
 		clear(got)
 		for n := range scrapes {
 			c.writeAs(wire.V2, floatSample("h_sum", at(n), 9))

@@ -177,10 +177,15 @@ func TestBackfillTakesNoHalfScrapeOfASlowJob(t *testing.T) {
 	}
 }
 
-// Without fills, nothing shows that the log has no need for the oldest buffered scrapes.
-func TestBackfillWithoutFillsTakesTheOldestScrapesOfASlowJob(t *testing.T) {
+// Only a table that holds all missing samples shows that the log has no need for the oldest buffered scrapes.
+func TestBackfillWithoutAWholeTableTakesTheOldestScrapesOfASlowJob(t *testing.T) {
 	t.Parallel()
-	runCase(t, "", 1, func(c *cluster) {
-		expect.Equal(c, "backfilled series of the oldest whole scrape", c.backfillSplitScrapes(1085)["t107"], 4)
-	}, func(o *ingest.Options) { o.Policy.Fill = false })
+	for name, change := range map[string]func(*ingest.Options){
+		"without fills":     func(o *ingest.Options) { o.Policy.Fill = false },
+		"with a full table": func(o *ingest.Options) { o.FillBytes = 1 },
+	} {
+		runFills(t, name, 1, func(c *cluster) {
+			expect.Equal(c, "backfilled series of the oldest whole scrape", c.backfillSplitScrapes(1085)["t107"], 4)
+		}, change)
+	}
 }
