@@ -2,6 +2,7 @@ package egress_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -70,6 +71,48 @@ func TestDestinationThatConfirmsEverySample(t *testing.T) {
 				expect.Equal(t, "repeats", statusOf(r.e, "lts").Repeats, egress.RepeatsRefused)
 			}
 			r.finishWithAll(t)
+		})
+	}
+}
+
+// vmauth adds the header of VictoriaMetrics to the responses of any storage.
+func TestWindowIsTestedBehindAProxyWithTheHeaderOfVictoriaMetrics(t *testing.T) {
+	run(t, "", func(t *testing.T) {
+		r := newRemote(t, 2*time.Minute, func(r *remote) {
+			judge := r.storage.answer
+			r.storage.answer = func(w *write) answer {
+				a := judge(w)
+				a.header = map[string]string{"X-Server-Hostname": "vmauth"}
+				return a
+			}
+		})
+		r.runFor(time.Minute)
+		r.outage(10 * time.Minute)
+		r.runFor(time.Minute)
+		r.expectInOrder(t, "does not have the window")
+		r.finishWithAll(t)
+	})
+}
+
+func TestConfiguredWindowOfVictoriaMetricsIsNotTested(t *testing.T) {
+	for name, tt := range map[string]struct {
+		page      string
+		handshake int
+	}{
+		"by its start page": {"<h2>Single-node VictoriaMetrics</h2>", 0},
+		"by its handshake":  {"", 200},
+	} {
+		run(t, name, func(t *testing.T) {
+			r := newRemote(t, week, func(r *remote) {
+				r.likeVictoriaMetrics(tt.page)
+				r.storage.handshake = tt.handshake
+			})
+			r.outage(10 * time.Minute)
+			r.untilLive()
+			r.finishWithAll(t)
+			expect.Equal(t, "jumps", r.jumps(), 1)
+			isProbe := func(w *write) bool { return len(w.samples) == 1 }
+			expect.Equal(t, "it gets single samples", slices.ContainsFunc(r.storage.writes, isProbe), false)
 		})
 	}
 }

@@ -198,7 +198,9 @@ func (e *Egress) CheckLate(ctx context.Context, name, tenant string, at time.Tim
 		return LateCheck{}, errNotDelivering
 	}
 	if d.memory.repeats.IsVictoriaMetrics() {
-		return LateCheck{ConfirmsAnyAge: true}, nil
+		if is, _ := d.target.client.AskIsVictoriaMetrics(ctx, tenant); is {
+			return LateCheck{ConfirmsAnyAge: true}, nil
+		}
 	}
 	if err := e.checkProbeIsSafe(ctx, name, at); err != nil {
 		return LateCheck{}, err

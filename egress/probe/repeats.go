@@ -36,6 +36,7 @@ type Repeats struct {
 	mu                sync.Mutex
 	hasResponded      bool
 	isVictoriaMetrics bool // or vmagent: neither refuses a sample for its time, so a repeat would show nothing
+	isIdentified      bool // more than its header shows that; it is asked only if a window is configured
 	product           client.Product
 	streamDedupFlag   string
 	askAgain          time.Time // when to ask for the product again
@@ -82,12 +83,25 @@ func (r *Repeats) lockTenant(tenant string) *tenantRepeats {
 // mayLearn reports whether sending a repeat could show anything for a tenant. It cannot if the configuration sets the
 // span, if the destination accepts every sample anyway, or while a recent refusal is still valid.
 func (r *Repeats) mayLearn(t *tenantRepeats) bool {
-	return !r.IsConfigured && !r.isVictoriaMetrics && !t.isRefused
+	return !r.IsConfigured && !r.acceptsAnyAge() && !t.isRefused
+}
+
+// acceptsAnyAge reports whether the destination is taken for VictoriaMetrics or vmagent where the age of samples matters.
+// A configured window goes untested only if more than the header says so, because a wrong one can lose a backlog.
+func (r *Repeats) acceptsAnyAge() bool {
+	return r.isVictoriaMetrics && (r.Claim == nil || r.isIdentified)
+}
+
+// AcceptsAnyAge reports whether a test of the out-of-order window would only store copies.
+func (r *Repeats) AcceptsAnyAge() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.acceptsAnyAge()
 }
 
 // takesAnyOrder reports whether the destination accepts samples in any order, as VictoriaMetrics does. A vmagent does
 // not count, because it forwards samples to a storage that may have no out-of-order window.
-func (r *Repeats) takesAnyOrder() bool { return r.isVictoriaMetrics && r.product != client.VMAgent }
+func (r *Repeats) takesAnyOrder() bool { return r.acceptsAnyAge() && r.product != client.VMAgent }
 
 // longest returns the most sample time that a request may span per series, once repeats are accepted. That is SpanMax,
 // or half of the configured window if that is less: two such requests may be unfinished at once, and the older one must
@@ -298,11 +312,11 @@ func (r *Repeats) Summary() (areAccepted, isKnown bool) {
 	if r.IsConfigured {
 		return r.ConfiguredSpan > 0, true
 	}
-	if r.isVictoriaMetrics && !r.takesAnyOrder() {
+	if r.acceptsAnyAge() && !r.takesAnyOrder() {
 		return false, true
 	}
 	_, isContradicted := r.Claim.Contradiction()
-	isKnown = r.isVictoriaMetrics || r.Claim != nil && !isContradicted
+	isKnown = r.acceptsAnyAge() || r.Claim != nil && !isContradicted
 	for _, t := range r.tenants {
 		if t.isRefused && time.Since(t.until) < refusedTTL {
 			return false, true
@@ -333,17 +347,24 @@ func (r *Repeats) IsVictoriaMetrics() bool {
 	return r.isVictoriaMetrics
 }
 
-// TakeProductQuery reports whether the caller should now fetch the destination's start page, to tell VictoriaMetrics
-// from vmagent, and if so postpones the next query. That is needed only if response a came from one of the two, and no
-// window is configured.
+// TakeProductQuery reports whether the caller should now ask which program the destination is, and if so postpones the
+// next query. That is needed only if response a has the header of VictoriaMetrics and vmagent.
 func (r *Repeats) TakeProductQuery(a client.Answer) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !a.IsVictoriaMetrics || r.Claim != nil || time.Now().Before(r.askAgain) {
+	if !a.IsVictoriaMetrics || time.Now().Before(r.askAgain) {
 		return false
 	}
 	r.askAgain = time.Now().Add(noResponseTTL)
 	return true
+}
+
+// RecordIdentity stores the result of client.AskIsVictoriaMetrics, which is not asked again for acceptedTTL.
+func (r *Repeats) RecordIdentity(isVictoriaMetrics bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.isIdentified = isVictoriaMetrics
+	r.askAgain = time.Now().Add(acceptedTTL)
 }
 
 // RecordProduct stores which program the destination's start page has identified, such as VictoriaMetrics or vmagent,

@@ -113,9 +113,7 @@ func (s *Sender) isScoutTooOld(ctx context.Context, r *payload.Request, scout pa
 // counts as refused. When needed, it also asks whether the destination is VictoriaMetrics or vmagent.
 func (s *Sender) repeatIfDue(ctx context.Context, delivered *part, a client.Answer) (err error) {
 	if s.Repeats.TakeProductQuery(a) {
-		if product, hasResponded := s.Client.AskProduct(ctx); hasResponded {
-			s.Repeats.RecordProduct(product, s.Client.AskStreamDedup(ctx))
-		}
+		s.askProduct(ctx, delivered.request.Tenant)
 	}
 	s.Claim.RecordDelivered(delivered.request)
 	sample, age := s.Repeats.RecordDelivered(delivered.request, delivered.scout, a)
@@ -143,6 +141,20 @@ func (s *Sender) repeatIfDue(ctx context.Context, delivered *part, a client.Answ
 		return nil
 	}
 	return err
+}
+
+// askProduct follows a response with the header of VictoriaMetrics. Without a configured window, it tells VictoriaMetrics
+// from vmagent. With one, it tells both from a proxy in front of a storage whose window must be tested.
+func (s *Sender) askProduct(ctx context.Context, tenant string) {
+	if s.Claim != nil {
+		if is, hasResponded := s.Client.AskIsVictoriaMetrics(ctx, tenant); hasResponded {
+			s.Repeats.RecordIdentity(is)
+		}
+		return
+	}
+	if product, hasResponded := s.Client.AskProduct(ctx); hasResponded {
+		s.Repeats.RecordProduct(product, s.Client.AskStreamDedup(ctx))
+	}
 }
 
 // checkAgainAfter is the pause after a check that has not confirmed the window.
@@ -183,7 +195,7 @@ func (s *Sender) FinishWindowTest(ctx context.Context, l *probe.WindowTest) bool
 // accepts every sample.
 func (s *Sender) WatchClaim(ctx context.Context) error {
 	for flow.Sleep(ctx, time.Second) == nil {
-		if !s.Health.IsAccepting() || s.Repeats.IsVictoriaMetrics() {
+		if !s.Health.IsAccepting() || s.Repeats.AcceptsAnyAge() {
 			continue
 		}
 		if _, err := s.sendRound(ctx, s.Claim.TakeDue(s.Filter.OldestAllowed())); err != nil {
