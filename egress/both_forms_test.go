@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/internal/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -174,4 +175,93 @@ func TestFormThatIsFarAheadInABacklogHasItsCopies(t *testing.T) {
 		c.drained(t, "lts")
 		expect.Equal(t, "samples of h_sum", len(got["h_sum"]), scrapes)
 	})
+}
+
+func TestBucketsArriveAlthoughAClassicSeriesWasAheadOfTheFirstCustomBuckets(t *testing.T) {
+	for _, histograms := range []int{1, 20} { // of 20, single samples show that the whole batch is refused
+		run(t, fmt.Sprint(histograms, " histograms"), func(t *testing.T) {
+			c, s := newRig(t, likePrometheus)
+			c.lead(c.egress(to("lts")))
+			scrape := func(form func(name string) prompb.TimeSeries) {
+				var list []prompb.TimeSeries
+				for _, name := range names("h", histograms) {
+					list = append(list, form(name))
+				}
+				c.writeAs(wire.V2, list...)
+				c.drained(t, "lts")
+			}
+			for _, at := range []int64{1, 2} {
+				scrape(func(name string) prompb.TimeSeries { return floatSample(name+"_sum", at, 9) })
+			}
+			for _, at := range []int64{1, 2} {
+				scrape(func(name string) prompb.TimeSeries { return customBuckets(name, at) })
+			}
+			expect.Equal(t, "samples of _sum, _count and +Inf", s.count(), 2*3*histograms)
+		})
+	}
+}
+
+func TestRepeatedCustomBucketsAreNotOfferedBucketByBucket(t *testing.T) {
+	run(t, "", func(t *testing.T) {
+		c, s := newRig(t, likePrometheus)
+		scrape := func(at int64) {
+			var list []prompb.TimeSeries
+			for _, name := range names("h", 100) {
+				list = append(list, customBuckets(name, at))
+			}
+			c.writeAs(wire.V2, list...)
+			c.drained(t, "lts")
+		}
+		stop := c.lead(c.egress(to("lts")))
+		scrape(1)
+		scrape(2)
+		stop()
+		before := s.requests()
+		c.lead(c.egress(to("lts")))
+		scrape(1)
+		expect.Equal(t, "the batch, 8 probes, and 3 series of 2 histograms", s.requests()-before, 1+8+2*3)
+	})
+}
+
+func TestClassicFormIsSentOnceIfItIsPlannedBeforeTheFirstCustomBuckets(t *testing.T) {
+	run(t, "", func(t *testing.T) {
+		got := contents{}
+		c, _ := newRig(t, got.accept)
+		c.writeAs(wire.V2, floatSample("h_sum", 1, 9))
+		c.writeAs(wire.V2, customBuckets("h", 1))
+		c.deliver(t, to("lts"))
+		expect.Equal(t, "h_sum", fmt.Sprint(got["h_sum"]), "[9@1]")
+	})
+}
+
+func TestLateBatchesOfBothForms(t *testing.T) {
+	for name, tt := range map[string]struct {
+		source  string
+		samples int
+	}{
+		"a standby's are sent once": {"b", 2},
+		"a refill's are all sent":   {"", 3},
+	} {
+		run(t, name, func(t *testing.T) {
+			got := contents{}
+			c, _ := newRig(t, got.accept)
+			c.operate(&fsm.Retention{MaxBytes: 1 << 30})
+			now := time.Now().UnixMilli()
+			c.writeAs(wire.V2, floatSample("up", now, 1))
+			d := to("lts")
+			d.ConvertNHCBToClassic = true
+			c.deliver(t, d)
+			for _, s := range []prompb.TimeSeries{
+				customBuckets("h", now-3000, 1), floatSample("h_count", now-3000, 2), floatSample("h_count", now-2000, 2),
+			} {
+				raw := expect.Value((&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{s}}).Marshal())
+				c.operate(&fsm.LateBatch{Batch: fsm.Batch{
+					Group: fsm.GroupID{Name: "g"}, Source: tt.source, Part: 1, Parts: 1, Protocol: wire.V1, Time: now,
+					Counts: expect.Value(scan(raw, wire.V1, wire.DefaultMaxStored)), Body: wire.Compress(nil, raw),
+				}})
+			}
+			c.drained(t, "lts")
+			expect.Equal(t, "samples of h_count", len(got["h_count"]), tt.samples)
+		})
+	}
 }

@@ -87,6 +87,23 @@ func (f *Filter) PrepareClassic(p *Piece, protocol wire.Protocol) {
 	}
 }
 
+// FindOtherForms lets the pieces that were planned before their group's first custom buckets take part in receipts. In
+// a backlog, they can have minutes of the classic form.
+func (f *Filter) FindOtherForms(r *Request) {
+	if !f.mayConvertIn(r.Protocol) {
+		return
+	}
+	for i, p := range r.Pieces {
+		if p.layouts != nil || p.Account.Backlog.Samples == 0 { // the latter is a probe
+			continue
+		}
+		l := f.layouts.find(p.Account.Group)
+		if l != nil && (p.Counts.Histograms == 0 || !r.With(p).HasCustomBuckets()) { // those were planned as native
+			r.Pieces[i].layouts = l
+		}
+	}
+}
+
 // measureClassic sets p.classic, and appends the hashes of the classic series unless hashes is nil. A piece that cannot
 // be read is marked too, so that Request.Sent reports the error.
 func (p *Piece) measureClassic(protocol wire.Protocol, hashes *[]uint64) {
@@ -131,7 +148,7 @@ func (r *Request) Sent(receipt Receipt) (body []byte, samples uint64, err error)
 
 // sent returns the Snappy body that the destination gets of the piece, or nil if nothing is left of it.
 func (p *Piece) sent(protocol wire.Protocol, receipt Receipt) (body []byte, samples uint64, err error) {
-	if p.Account.IsLate { // it fills a hole that the other form has too
+	if p.Account.IsLate && p.Account.Source == "" { // a refill sends what the storage lacks, whatever it has accepted
 		receipt = nil
 	}
 	if p.layouts == nil || !p.classic.isConverted && receipt == nil {

@@ -41,6 +41,7 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 	s.Filter.DropAged(r)
 	s.holdUnsent(p)
 	s.leaveOutExemplars(r)
+	s.Filter.FindOtherForms(r)
 	var receipt payload.Receipt
 	if !p.state.IsProbe { // a probe may be a repeat on purpose
 		receipt = payload.Receipt{}

@@ -122,6 +122,7 @@ type part struct {
 // effort holds the state that all parts of one planned request share.
 type effort struct {
 	splits    atomic.Int32
+	fruitless atomic.Int32 // see fruitlessMax
 	isProven  atomic.Bool
 	delivered atomic.Uint64
 	answer    client.Answer // of a probe
@@ -254,6 +255,9 @@ func (s *Sender) sendAndApplyVerdicts(ctx context.Context, p *part) (next payloa
 		s.addSearchFacts(p, a, &f)
 		v := verdict.Decide(p.state, f, a)
 		s.chargeSearchBudget(p, v, f)
+		if err := s.offerClassicSeries(ctx, p, v, a); err != nil {
+			return next, err
+		}
 		switch v.Action {
 		case verdict.Ask:
 			f.Finding, err = s.probeSingles(ctx, p, in, v.N, a)

@@ -1,0 +1,56 @@
+package payload
+
+import (
+	"iter"
+	"slices"
+
+	"github.com/highlander-io/highlander/internal/wire"
+)
+
+// ClassicSingles iterates over the request's converted histograms up to a time, each series in order. It yields one
+// probe for each classic series of a histogram. It skips a series once the destination has accepted its converted form,
+// because the receipts then have all that was delivered of the other form.
+func (r *Request) ClassicSingles(upTo int64) iter.Seq[[]*Request] {
+	return func(yield func([]*Request) bool) {
+		if !r.HasClassic() {
+			return
+		}
+		for c := range r.Decode() {
+			for _, s := range c.Series {
+				if !c.isNewlyConverted(s) {
+					continue
+				}
+				for _, at := range c.Times(s) {
+					if at <= upTo && !yield(classicSinglesOf(c.Single(s, at))) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+func (c *Contents) isNewlyConverted(s Series) bool {
+	hasCustomBuckets := func(record int32) bool { return c.body.HasCustomBuckets(int(record)) }
+	if !c.classic.isConverted || c.Account.IsLate || !slices.ContainsFunc(s.records, hasCustomBuckets) {
+		return false
+	}
+	converted, _ := formOf(c.body, int(s.records[0]), true)
+	return len(Receipt{}.find(c.layouts, converted)) == 0
+}
+
+// classicSinglesOf divides a probe into one for each series that it is converted to.
+func classicSinglesOf(histogram *Request) (singles []*Request) {
+	p := histogram.Pieces[0]
+	body, samples, err := p.sent(histogram.Protocol, nil)
+	if err != nil {
+		return nil
+	}
+	converted := Piece{Part: wire.Part{Body: body, Counts: wire.Counts{Floats: uint32(samples)}}, Account: p.Account}
+	for c := range histogram.With(converted).Decode() {
+		for _, s := range c.Series {
+			singles = append(singles, c.Single(s, s.Oldest))
+		}
+	}
+	return singles
+}

@@ -1,0 +1,47 @@
+package send
+
+import (
+	"context"
+	"math"
+	"slices"
+
+	"github.com/highlander-io/highlander/egress/client"
+	"github.com/highlander-io/highlander/egress/verdict"
+)
+
+// A source sends a histogram in both forms. Its classic _sum is two scrapes ahead in another shard, and was delivered
+// before this lane knew of any custom buckets. A storage without an out-of-order window that stores all or nothing now
+// refuses the converted histogram for its _sum. It accepts the next one, after which the classic buckets are too late.
+
+// fruitlessMax is how many histograms in a row may be refused in all their classic series before the others of a
+// planned request are taken for repeats too. After an election, they usually are.
+const fruitlessMax = 2
+
+// offerClassicSeries sends each classic series of a converted histogram separately, if verdict v is about to drop that
+// histogram as out of order. The histogram still counts as dropped, because the storage has refused a part of it.
+func (s *Sender) offerClassicSeries(ctx context.Context, p *part, v verdict.Verdict, a client.Answer) error {
+	isRefusedWhole := a.Reason == client.OutOfOrder && !a.Partial && v.Delivered == 0
+	if !isRefusedWhole || !v.Action.DropsSamples() || p.state.IsProbe || s.Finder.Lane.IsBehindLive() {
+		return nil
+	}
+	upTo := int64(math.MaxInt64)
+	if v.Action == verdict.DropOlder {
+		upTo = p.refusedUpTo
+	}
+	for singles := range p.request.ClassicSingles(upTo) {
+		if p.effort.fruitless.Load() >= fruitlessMax || s.splits.Tokens() < splitsReserved {
+			return nil
+		}
+		s.splits.Allow()
+		answers, err := s.sendUntilVerdict(ctx, singles...)
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(answers, func(a client.Answer) bool { return a.Outcome == client.Delivered }) {
+			p.effort.fruitless.Store(0)
+		} else {
+			p.effort.fruitless.Add(1)
+		}
+	}
+	return nil
+}
