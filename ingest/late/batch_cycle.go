@@ -242,9 +242,10 @@ func (c *cycle) mayRepeatReplica(q *request) bool {
 }
 
 // isBacklogOfScrapes reports whether a request that looks like an import arrived together with old samples of `up`, and
-// another source may already have delivered its samples. Such a request is not stored as an import.
+// another source may already have delivered its samples. Such a request is not stored as an import, and neither are
+// those that only continue its series.
 func (c *cycle) isBacklogOfScrapes(q *request) (is bool) {
-	c.locked(func() { is = c.server.oldScrapesAt >= q.item.Arrived-upBefore.Microseconds() })
+	c.locked(func() { is = c.server.oldScrapesAt >= q.suspectedAt-upBefore.Microseconds() })
 	return is && c.mayRepeatReplica(q)
 }
 

@@ -40,6 +40,7 @@ type server struct {
 	listedUpTo   int64
 	neededFrom   int64 // of the first listed request that must stay in the buffer
 	oldScrapesAt int64 // of the last request with an `up` that was far behind the source's newest sample
+	farBehindAt  int64 // of the last suspect with samples that were far behind
 
 	shownAt     time.Time // when a table last showed a request that was not listed
 	pausedUntil time.Time
@@ -52,6 +53,8 @@ type request struct {
 	samples    fsm.Period // the times of its oldest and its newest sample
 	isSuspect  bool       // it may be an import, and has not been examined
 	hasTargets bool       // it is a suspect with series that may have been scraped
+	// suspectedAt is the arrival time of a suspect. If it is not far behind itself, it is that of the one that it continues.
+	suspectedAt int64
 	// hasLate is true if the table has left some of the request's samples for late batches. A rebuilt table sets it
 	// again.
 	hasLate atomic.Bool
@@ -109,6 +112,10 @@ func (s *server) list(item *standby.Item, body fill.Body, hasLate bool) {
 		b := Body{Request: body.Request, Hashes: body.Hashes}
 		q.isSuspect = s.imports.Suspects(b, body.Believed)
 		q.hasTargets = q.isSuspect && b.hasSeriesOfTargets()
+		if q.isSuspect && s.imports.isFarBehind(b) {
+			s.farBehindAt = item.Arrived
+		}
+		q.suspectedAt = min(item.Arrived, s.farBehindAt)
 		if s.imports.hasOldScrape(b) {
 			s.oldScrapesAt = max(s.oldScrapesAt, item.Arrived)
 		}

@@ -90,6 +90,27 @@ func TestImportIsStoredOnceThoughNoTableReadsIt(t *testing.T) {
 	})
 }
 
+// After a partition, the log has none of b's series, because a has been relabelled. b's shard without `up` catches up last.
+func TestLiveSamplesAfterABacklogOfScrapesAreNotAnImport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.Must(fsm.Encode(&fsm.ReplicasSeen{Group: fixture.Group, Time: time.Now().UnixMilli()}))
+		send := func(metric string, age time.Duration) {
+			sample := fixture.Series(metric, time.Now().Add(-age).UnixMilli(), "instance", "pod", "job", "app")
+			r.writer.Show(ofStandby, r.buffer(sample), batchBodyOf(t, sample), false)
+		}
+		send("up", 0)
+		send("up", time.Hour)
+		time.Sleep(30 * time.Second)
+		send("work", time.Hour)
+		time.Sleep(40 * time.Second)
+		send("work", 0)
+		time.Sleep(time.Minute)
+		g, _ := r.Group(fixture.Group)
+		expect.Equal(t, "accepted samples", g.Samples.Accepted, 0)
+	})
+}
+
 func TestRequestsOfAHealthyStandbyAreNotDecodedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)

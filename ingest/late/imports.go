@@ -69,11 +69,13 @@ func (m *Imports) Suspects(b Body, believed int64) bool {
 	return true
 }
 
+func (m *Imports) isFarBehind(b Body) bool { return b.Counts.MinTime < m.newest-farBehind }
+
 // hasOldScrape reports whether a request has a sample of `up` that is far behind its source, or continues such a
 // series. That shows that the source is sending a backlog of scrapes, so its other old requests are probably not
 // imports.
 func (m *Imports) hasOldScrape(b Body) bool {
-	if b.Counts.MinTime >= m.newest-farBehind && m.importing == nil {
+	if !m.isFarBehind(b) && m.importing == nil {
 		return false
 	}
 	for i := range b.Series {
