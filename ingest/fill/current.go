@@ -66,6 +66,9 @@ func (a *admission) admitWithoutScrape(r *row, g *target, s *inspected) (isKept 
 	if r.last == never && !r.has(hasOwnTimes) {
 		if first := g.find(a.current, s.Time); first != nil {
 			g.count(first, r, s.Kind)
+			if s.Kind == wire.Scraped && !r.has(isReport|isTargetInfo|isRule|isAlert) {
+				first.flags |= hasFirstValue
+			}
 		}
 	}
 	return a.appendIfInOrder(r, g, s.Reading)

@@ -154,7 +154,7 @@ func (g *target) isLeftLiveByOutage(r *row, from sourceID) bool {
 // source's next sample, or nil.
 func (t *Table) hasBetterMarker(r *row, h *held, next *wire.Reading) bool {
 	g := t.targetOf(r)
-	if sc := g.find(t.held.sourceOf(h), h.time); sc != nil && sc.has(hasEndedBuckets) {
+	if sc := g.find(t.held.sourceOf(h), h.time); sc != nil && sc.has(hasEndedBuckets|endsSkipped) {
 		return false // other buckets have ended with this scrape already, and a histogram must end as a whole
 	}
 	if next != nil && next.Kind == wire.StaleMarker { // the current source is about to end the series itself

@@ -157,6 +157,9 @@ func (t *Table) fillOldest(r *row, why reason) {
 			// So its marker is written whatever the scrape's verdict is, and the flag makes the other buckets follow.
 			sc.flags |= hasEndedBuckets
 		}
+		if endsBucket && sc.state == failed && sc.verdict == skipped { // a better marker may be found only after this one
+			sc.flags |= endsSkipped
+		}
 	}
 	t.addFill(r, h.request, h.series, h.time)
 	r.recordLogged(g, from, h.reading())

@@ -54,6 +54,8 @@ const (
 	hasSize                                 // its size has come
 	hasPostponed                            // the table holds samples of it for the current source
 	hasMarker                               // a stale marker of it is in the log
+	hasFirstValue                           // a new series' value is in the log, which came before the scrape's `up`
+	endsSkipped                             // it has failed and is skipped, but its marker has ended a bucket
 	isFill                                  // it was taken from a standby
 	hasEndedBuckets                         // its markers of buckets have gone into the log, whatever its verdict
 	wasWhole                                // it was whole when its sample count was reset
@@ -346,7 +348,7 @@ func (g *target) reopen(current sourceID) {
 			if sc.verdict == skipped && !g.mayHaveLeftBuffer(sc) {
 				sc.verdict = open
 			}
-		case sc.verdict == taken, sc.has(hasMarker): // at least a part of it is in the log, which cannot be undone
+		case sc.verdict == taken, sc.has(hasMarker | hasFirstValue): // at least a part of it is in the log, which cannot be undone
 			sc.verdict = taken
 			g.othersTakenUpTo = sc.time
 		}

@@ -1,0 +1,82 @@
+package fill_test
+
+import (
+	"fmt"
+	"math"
+	"testing"
+
+	"github.com/prometheus/prometheus/model/value"
+	"github.com/prometheus/prometheus/prompb"
+
+	"github.com/highlander-io/highlander/ingest/fill"
+	"github.com/highlander-io/highlander/ingest/fixture"
+	"github.com/highlander-io/highlander/ingest/standby"
+	"github.com/highlander-io/highlander/test/expect"
+)
+
+// ofPod returns a request with a pod's `up` and its buckets, which are named by their `le`.
+func ofPod(t *testing.T, pod string, at int64, v float64, series ...string) fill.Body {
+	var req prompb.WriteRequest
+	for _, name := range series {
+		s := fixture.Series("latency_bucket", at, "instance", pod, "job", "app", "le", name)
+		if name == "up" {
+			s = fixture.Series("up", at, "instance", pod, "job", "app")
+		}
+		s.Samples[0].Value = v
+		req.Timeseries = append(req.Timeseries, s)
+	}
+	return bodyOf(t, &req, 1000*interval)
+}
+
+// newPair returns a table in which a is current, after ten rounds of the pod "old". The standbys scrape 3 s apart.
+func newPair(t *testing.T, standbys ...string) *fill.Table {
+	memory := new(fill.Memory)
+	memory.SetMax(64 << 20)
+	table := fill.New(memory, "a", 0)
+	t.Cleanup(table.Close)
+	for _, at := range rounds(1, 10, 0) {
+		admit(table, ofPod(t, "old", at, 1, "1", "+Inf", "up"))
+		for i, name := range standbys {
+			table.Hold(ofPod(t, "old", at-3000*int64(1+i), 1, "up", "1", "+Inf"), name, &standby.Item{}, 0)
+		}
+	}
+	return table
+}
+
+// admit returns the times of the fills that precede a request.
+func admit(table *fill.Table, b fill.Body) string {
+	table.Inspect(b)
+	return timesOf(expect.Value(table.Admit(b, true)).Fills)
+}
+
+func timesOf(fills []fill.Fill) string {
+	var times []int64
+	for _, f := range fills {
+		times = append(times, f.Time)
+	}
+	return fmt.Sprint(times)
+}
+
+func TestFirstScrapeOfAPodIsCompletedAfterASwitchover(t *testing.T) {
+	const first = 10*interval + 1000
+	table := newPair(t, "b")
+	admit(table, ofPod(t, "new", first, 1, "1"))
+	table.SetCurrent("b")
+	table.Hold(ofPod(t, "new", first, 1, "up", "+Inf"), "a", &standby.Item{}, 0)
+	fills := admit(table, ofPod(t, "new", first+6000, 2, "up", "1", "+Inf"))
+	expect.Equal(t, "the fills of `up` and +Inf", fills, fmt.Sprint([]int64{first, first}))
+}
+
+// a dies just before the pod is deleted. b takes over, and c is the first to learn of the deletion.
+func TestBucketsEndTogetherIfTwoServersHaveMarkers(t *testing.T) {
+	const ofB, ofC = 11*interval - 3000, 11*interval - 6000
+	stale := math.Float64frombits(value.StaleNaN)
+	table := newPair(t, "b", "c")
+	table.SetCurrent("b")
+	table.Hold(ofPod(t, "old", ofC-interval, 1, "up", "1", "+Inf"), "c", &standby.Item{}, 0)
+	table.Hold(ofPod(t, "old", ofC, stale, "up", "1", "+Inf"), "c", &standby.Item{}, 0)
+	admit(table, ofPod(t, "old", ofB, stale, "1", "+Inf", "up"))
+	fills, _ := table.Release(fill.Horizon{Usual: 100 * interval, Retried: 90 * interval})
+	expect.Equal(t, "markers", len(fills), 3)
+	expect.Equal(t, "those of the buckets", timesOf(fills[:2]), fmt.Sprint([]int64{ofC, ofC}))
+}
