@@ -63,6 +63,8 @@ var golden = []goldenCase{
 		"\x01\x08" + "\x06node/7" + "\x02" + "\x01" + "\x00\x04prod" + "\x01\x01a\x06" + "\x01\x02" + "\x01\x0aempty_name\x03" +
 			"\x01\x01b\x06\x02\x03\x02\x14" + "\x01\x04\x01\x02\x06" + "\x0a"},
 	{"cluster", &fsm.ClusterOp{FeatureLevel: 1, Time: 5}, "\x01\x09" + "\x01" + "\x0a"},
+	{"settled", &fsm.Settled{Group: fsm.GroupID{Tenant: "t", Name: "prod"}, Epoch: 4, Before: 300},
+		"\x01\x1f" + "\x01t\x04prod" + "\x04\xac\x02"},
 }
 
 func TestGoldenEntries(t *testing.T) {

@@ -17,6 +17,7 @@ type metrics struct {
 	exemplarsRejected         prometheus.Counter
 	fillBuilds, missedScrapes prometheus.Counter
 	fillDecodes               prometheus.Counter
+	abandonedHolds            prometheus.Counter
 	groups                    prometheus.Gauge
 	cutoffs, switchovers      prometheus.Histogram
 }
@@ -48,6 +49,10 @@ func newMetrics(reg prometheus.Registerer, b *decode.Budget, fillBytes, dictiona
 	m.fillDecodes = f.NewCounter(prometheus.CounterOpts{
 		Name: "highlander_fill_requests_decoded_total",
 		Help: "Times that a whole request was decoded to take fills out of it.",
+	})
+	m.abandonedHolds = f.NewCounter(prometheus.CounterOpts{
+		Name: "highlander_fill_postponed_abandoned_total",
+		Help: "Times that the log released a group's postponed samples although they could not be stored. They may be lost.",
 	})
 	m.missedScrapes = f.NewCounter(prometheus.CounterOpts{
 		Name: "highlander_fill_missed_scrapes_total",

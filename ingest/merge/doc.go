@@ -8,6 +8,7 @@
 //	switchover*.go      the steps of a switchover: cutoffs, backfill, live requests, the end of the cutoffs
 //	successor.go        whether the new source is a replica; backfill.go writes its buffered requests
 //	table*.go           which groups have a table of series, and how it is built, fed and kept up to date
+//	table_copies.go     how long the copies of postponed samples hold the log
 //	fill_*.go           writes the fills that a table has chosen
 //
 // # Terms
@@ -35,4 +36,6 @@
 //   - SWO-4: a switchover holds the log for a limited time, whatever its source sends, and only briefly while that may stop writes. After
 //     that, a new leader takes the old source's newest sample as the cutoff of all series.
 //   - SWO-5: a request that waits for a backfill, for a table or for a standby holds no decoded body.
+//   - SWO-6: from fsm.Level10 on, the log keeps the copy of a postponed sample until it has the sample or a replacement.
+//     Only a hold that stays at one of its limits is abandoned, and that is counted.
 package merge

@@ -10,9 +10,12 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// When the disk is short, only entries for delivery and Raft's own entries may use the reserved space of the log.
+// When the disk is short, only entries that free the log and Raft's own entries may use the reserved space of the log.
 func TestOnlyDeliveryAndRaftUseTheReserve(t *testing.T) {
-	delivery := []fsm.Kind{fsm.KindCursor, fsm.KindDestination, fsm.KindDeadLetter, fsm.KindDeadLetterOp, fsm.KindRetention, fsm.KindGap}
+	delivery := []fsm.Kind{
+		fsm.KindCursor, fsm.KindDestination, fsm.KindDeadLetter, fsm.KindDeadLetterOp, fsm.KindRetention, fsm.KindGap,
+		fsm.KindSwitchoverEnd, fsm.KindSettled,
+	}
 	kinds := 0
 	for kind := range fsm.Kind(math.MaxUint8) {
 		entry := []byte{fsm.Version, byte(kind)}
@@ -24,8 +27,8 @@ func TestOnlyDeliveryAndRaftUseTheReserve(t *testing.T) {
 			t.Errorf("kind %d uses the reserve: %t", kind, got)
 		}
 	}
-	if kinds != 27 {
-		t.Errorf("%d kinds of entries, want 27: say in DECISIONS.md why a new one cannot use the reserve up", kinds)
+	if kinds != 28 {
+		t.Errorf("%d kinds of entries, want 28: say in DECISIONS.md why a new one cannot use the reserve up", kinds)
 	}
 	for _, own := range []raft.LogType{raft.LogNoop, raft.LogBarrier, raft.LogConfiguration} {
 		if !mayUseReserve(&raft.Log{Type: own}) {
