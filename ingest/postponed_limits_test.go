@@ -137,6 +137,8 @@ func TestFlappingTargetsRarelyMoveTheHold(t *testing.T) {
 	t.Parallel()
 	runFills(t, "twelve minutes", 1, func(c *cluster) {
 		s := c.newPairSite(15 * time.Second)
+		s.run(2 * time.Minute)
+		expect.Equal(c, "entries while all targets are healthy", len(c.ofKind(fsm.KindSettled)), 0)
 		for i := range 24 {
 			setFailing(i%2 == 0, s.a, s.b)
 			s.run(30 * time.Second)

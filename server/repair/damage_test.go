@@ -93,6 +93,8 @@ func newNodeWithEveryKind(t *testing.T) *node {
 	n.apply(&fsm.ClusterOp{FeatureLevel: fsm.Level9, Time: 1})
 	n.apply(&fsm.ReplicasSeen{Group: prod})
 	n.apply(&fsm.DestinationAttempts{Destination: "lts", GapAttempts: fsm.GapAttempts{Gap: 1, Count: 2, Reason: "failed"}})
+	n.apply(&fsm.ClusterOp{FeatureLevel: fsm.Level10, Time: 1})
+	n.apply(&fsm.Settled{Group: prod})
 	n.send(prod, "b", 2)
 	return n
 }
