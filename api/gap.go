@@ -245,6 +245,7 @@ var causeTexts = map[string]string{
 	fsm.CauseRejected:   "writes were rejected",
 	fsm.CauseSilent:     "the sources sent nothing",
 	fsm.CauseRepair:     "lost in a repair",
+	fsm.CauseMoved:      "moved here, but not delivered to the former account",
 	fsm.CauseSeveral:    "several causes",
 	fsm.DroppedTooOld:   "refused as too old",
 	fsm.DroppedAgeLimit: "dropped by sample_age_limit",

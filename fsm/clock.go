@@ -72,6 +72,9 @@ func (s *state) setLogClockBack(to int64) {
 	for _, g := range s.groups.byID {
 		g.touched = min(g.touched, to)
 	}
+	for _, d := range s.destinations {
+		d.Unconfigured = min(d.Unconfigured, to)
+	}
 }
 
 // followClockJump keeps a clock that jumps ahead from expiring the whole log. to is the time of a new batch, and

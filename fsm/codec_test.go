@@ -47,6 +47,15 @@ var golden = []goldenCase{
 		"\x01\x03" + "\x06weight" + "\x00\x04prod" + "\x01b" + "\x07" + "\x0a"},
 	{"destination", &fsm.DestinationOp{Op: fsm.OpRegister, Name: "lts", URL: "http://lts/write", Time: 5},
 		"\x01\x04" + "\x08register" + "\x03lts" + "\x10http://lts/write" + "\x0a"},
+	{"configure", &fsm.Configure{
+		Destinations: []fsm.Configured{{
+			Name: "new", FormerName: "old", URL: "http://lts", Entry: fsm.Entry{Tenant: "t", Account: "a", Login: "l", Rules: "null"}, TenantChanged: 1,
+		}},
+		Unconfigured: []string{"gone"}, GiveUp: "x", Time: 5,
+		Past: []fsm.Change{{Index: 3, Destination: "y", Before: fsm.Entry{IsFlag: true}, After: fsm.Entry{Rules: "r"}, IsGivenUp: true}},
+	},
+		"\x01\x20" + "\x01\x03new\x03old\x0ahttp://lts" + "\x01t\x01a\x01l\x04null\x00" + "\x02" + "\x01\x04gone" + "\x01x" +
+			"\x01\x03\x01y" + "\x00\x00\x00\x00\x01" + "\x00\x00\x00\x01r\x00" + "\x01" + "\x0a"},
 	{"cursor", &fsm.CursorMove{Destination: "lts", From: 3, To: 9, Entries: 2, Samples: 15, Bytes: 30, Delivered: 5, DeadLetter: 4,
 		Dropped: map[string]uint64{"relabel": 3, "too_old": 2, "full": 1}, Time: 5},
 		"\x01\x05" + "\x03lts\x00" + "\x03\x09" + "\x02\x0f\x1e" + "\x05\x04" + "\x00" + "\x00" + "\x03\x04full\x01\x07relabel\x03\x07too_old\x02" + "\x0a"},

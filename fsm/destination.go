@@ -55,6 +55,13 @@ type Destination struct {
 
 	// Added is when the destination was registered, in Unix milliseconds. It is 0 if that was below Level9.
 	Added int64
+
+	// These fields need Level10. Their times are in Unix milliseconds.
+	Entry         Entry
+	AddedIndex    uint64 // the entry that registered it; 0 if that was below Level10
+	changedAt     uint64 // the cursor when Entry or URL last changed
+	TenantChanged int64  // when it got another tenant; 0 if it never has
+	Unconfigured  int64  // since when the leader's configuration lacks it; 0 while it has it
 }
 
 func (d *Destination) encodeOrDecode(c *codec) {
@@ -72,6 +79,11 @@ func (d *Destination) encodeOrDecode(c *codec) {
 	}
 	if c.level9() {
 		c.ints(&d.Added)
+	}
+	if c.level10() {
+		d.Entry.encodeOrDecode(c)
+		c.uints(&d.AddedIndex, &d.changedAt)
+		c.ints(&d.TenantChanged, &d.Unconfigured)
 	}
 	c.require(d.Balanced() && d.countLanes() <= lanesMax(c.level) && d.Replay.To <= d.Cursor, "destination contradicts itself")
 	for key, t := range d.Tenants {
@@ -119,18 +131,11 @@ func (o *DestinationOp) applyTo(s *state, index uint64) error {
 	d := s.destinations[o.Name]
 	switch {
 	case o.Op == OpRegister && d != nil:
-		if d.URL != o.URL { // what was proven of a trial's storage says nothing about the next one
-			delete(s.verifications, d.Name)
-			delete(s.proofs, d.Name)
-		}
-		d.URL = o.URL
+		s.setURL(d, o.URL)
 	case o.Op == OpRegister && len(s.destinations) >= DestinationsMax:
 		return fmt.Errorf("register destination %q: %w: %d destinations", o.Name, ErrLimit, DestinationsMax)
-	case o.Op == OpRegister: // a new destination gets all batches that follow this command
-		s.destinations[o.Name] = &Destination{Name: o.Name, URL: o.URL, Cursor: index}
-		if s.featureLevel >= Level9 {
-			s.destinations[o.Name].Added = o.Time
-		}
+	case o.Op == OpRegister:
+		s.addDestination(o.Name, index, o.Time).URL = o.URL
 		s.forgetBelowFloor()
 	case d == nil:
 		return fmt.Errorf("%s: %w", o.Op, s.unknownDestination(o.Name))
@@ -142,12 +147,34 @@ func (o *DestinationOp) applyTo(s *state, index uint64) error {
 	return nil
 }
 
+// addDestination adds a destination that gets all batches after an index.
+func (s *state) addDestination(name string, index uint64, now int64) *Destination {
+	d := &Destination{Name: name, Cursor: index}
+	if s.featureLevel >= Level9 {
+		d.Added = now
+	}
+	if s.featureLevel >= Level10 {
+		d.AddedIndex = index
+	}
+	s.destinations[name] = d
+	return d
+}
+
+func (s *state) setURL(d *Destination, url string) {
+	if d.URL != url { // what was proven of a trial's storage says nothing about the next one
+		delete(s.verifications, d.Name)
+		delete(s.proofs, d.Name)
+	}
+	d.URL = url
+}
+
 // forgetDestination removes a destination with its backlog, its counters and its dead letters.
 func (s *state) forgetDestination(d *Destination) {
 	if len(s.destinations) == 1 {
 		s.parked = d.Cursor
 	}
 	delete(s.destinations, d.Name)
+	s.changes.edit(d.Name, func(c *Change) { c.Destination = "" })
 	delete(s.histories, d.Name)
 	delete(s.proofs, d.Name)
 	delete(s.verifications, d.Name)

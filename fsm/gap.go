@@ -13,6 +13,7 @@ const (
 	CauseRejected = "rejected" // highlander rejected writes
 	CauseSilent   = "silent"   // highlander accepted writes, and the sources sent nothing for the period
 	CauseRepair   = "repair"   // `wal repair` could not read a part of the backlog
+	CauseMoved    = "moved"    // series had moved to the destination, and their former owner got another account
 	CauseSeveral  = "several"  // gaps with different causes were merged
 )
 

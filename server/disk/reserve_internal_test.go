@@ -14,7 +14,7 @@ import (
 func TestOnlyDeliveryAndRaftUseTheReserve(t *testing.T) {
 	delivery := []fsm.Kind{
 		fsm.KindCursor, fsm.KindDestination, fsm.KindDeadLetter, fsm.KindDeadLetterOp, fsm.KindRetention, fsm.KindGap,
-		fsm.KindSwitchoverEnd, fsm.KindSettled,
+		fsm.KindSwitchoverEnd, fsm.KindSettled, fsm.KindConfigure,
 	}
 	kinds := 0
 	for kind := range fsm.Kind(math.MaxUint8) {
@@ -27,8 +27,8 @@ func TestOnlyDeliveryAndRaftUseTheReserve(t *testing.T) {
 			t.Errorf("kind %d uses the reserve: %t", kind, got)
 		}
 	}
-	if kinds != 28 {
-		t.Errorf("%d kinds of entries, want 28: say in DECISIONS.md why a new one cannot use the reserve up", kinds)
+	if kinds != 29 {
+		t.Errorf("%d kinds of entries, want 29: say in DECISIONS.md why a new one cannot use the reserve up", kinds)
 	}
 	for _, own := range []raft.LogType{raft.LogNoop, raft.LogBarrier, raft.LogConfiguration} {
 		if !mayUseReserve(&raft.Log{Type: own}) {

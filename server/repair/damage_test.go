@@ -95,6 +95,7 @@ func newNodeWithEveryKind(t *testing.T) *node {
 	n.apply(&fsm.DestinationAttempts{Destination: "lts", GapAttempts: fsm.GapAttempts{Gap: 1, Count: 2, Reason: "failed"}})
 	n.apply(&fsm.ClusterOp{FeatureLevel: fsm.Level10, Time: 1})
 	n.apply(&fsm.Settled{Group: prod})
+	n.apply(&fsm.Configure{Destinations: []fsm.Configured{{Name: "lts", URL: "http://lts", Entry: fsm.Entry{Rules: "null"}}}})
 	n.send(prod, "b", 2)
 	return n
 }

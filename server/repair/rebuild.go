@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -34,7 +35,8 @@ type builder struct {
 	cursors []*cursor
 	batches uint64
 	late    []*fsm.LateBatch
-	err     error // the first error, after which nothing is written
+	changes []fsm.Change // those of the old state that are not written yet
+	err     error        // the first error, after which nothing is written
 }
 
 // rebuild writes the new log, which begins with the entry first. It writes the settings and destinations, then every
@@ -44,10 +46,12 @@ func rebuild(
 ) (*builder, error) {
 	b := &builder{old: old, log: log, now: now, term: first.Term, last: first.Index, pending: []*raft.Log{first}}
 	b.state = fsm.New(fsm.Options{Fatal: func(err error) { b.err = cmp.Or(b.err, err) }})
+	b.changes = old.state.Changes()
 	b.writeSettings()
 	b.writeTenants()
 	b.writeDestinations()
 	_, _, err := wal.Salvage(old.logDir, func(e wal.Entry) error {
+		b.writeChanges(e.Index)
 		if batch, err := fsm.DecodeBatch(e.Data); err == nil && e.Type == raft.LogCommand && !old.notAccepted[e.Index] {
 			b.writeBatch(e.Index, &batch)
 		} else if e.Type == raft.LogCommand && !old.notAccepted[e.Index] {
@@ -55,8 +59,10 @@ func rebuild(
 		}
 		return cmp.Or(b.err, ctx.Err())
 	})
+	b.writeChanges(math.MaxUint64)
 	for _, c := range b.cursors {
 		b.moveCursor(c)
+		b.writeEntry(&c.old)
 	}
 	b.writeSources()
 	b.writeLate()
@@ -380,7 +386,11 @@ func (b *builder) keepLate(index uint64, entry []byte) {
 			continue
 		}
 		_, command, err := fsm.Decode(slices.Clone(entry))
-		if late, isLate := command.(*fsm.LateBatch); err == nil && isLate && late.IsFor(c.old.Name) {
+		late, isLate := command.(*fsm.LateBatch)
+		if err != nil || !isLate {
+			return
+		}
+		if b.old.state.FollowRenames(late, index); late.IsFor(c.old.Name) {
 			late.Destination = c.old.Name
 			late.RequestID = fsm.RequestID{} // the copy for another destination must not count as a duplicate
 			late.Closes = nil                // writeGaps restores the gap, which already accounts for this batch

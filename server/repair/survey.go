@@ -181,6 +181,8 @@ func (s *survey) readCommand(e wal.Entry, response any) {
 		s.recordLane(s.destination(c.Destination))
 	case *fsm.DestinationOp:
 		s.changeDestination(c)
+	case *fsm.Configure:
+		s.configure(c)
 	}
 }
 
