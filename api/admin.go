@@ -60,9 +60,12 @@ type SourceResult struct {
 	Warning string `json:"warning,omitempty"` // the command was carried out, and may do harm
 }
 
+// OpSkipMoved drops only those series of a backlog that have moved to another destination.
+const OpSkipMoved = "skip_moved"
+
 // DestinationChange has the arguments of a command about a destination.
 type DestinationChange struct {
-	Op   string `json:"op"` // pause, resume, skip or forget
+	Op   string `json:"op"` // pause, resume, skip, skip_moved or forget
 	Name string `json:"name"`
 	To   uint64 `json:"to,omitempty"` // index of the last entry to skip; 0: the whole backlog
 }

@@ -12,6 +12,7 @@
 //	backlog  the lanes, and the log as one of them sees it
 //	plan     turns stretches of the log into tasks, and regroups a backlog by series
 //	payload  decodes, filters and divides requests, and counts their samples
+//	moved    which series of a backlog have moved to another destination, and still follow the former rules
 //	send     sends the request of a task, and repeats or divides it until each sample has an outcome
 //	flow     when a request may go and how large it is; whose samples are accepted; the health of a lane
 //	client   makes one attempt, and classifies the response
@@ -56,6 +57,7 @@
 //     with it. Its refusal marks no series for the other lanes, and makes no dead letter.
 //   - EGR-16: a sample counts as too old without being sent only below its group's age floor (verdict/age_floor.go). The
 //     log then holds it, and a replay has no age floor.
+//   - EGR-17: from feature level 10 on, no batch is sent with an account, login or rules that the state does not have.
 //
 // DECISIONS.md has the reasons.
 package egress

@@ -1,14 +1,18 @@
 package server_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/prometheus/prometheus/prompb"
 
+	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -50,7 +54,9 @@ func TestBacklogKeepsTheSeriesOfANewDestination(t *testing.T) {
 		"two teams":                {[]string{rest("db|shop") + shop, rest("db|shop|noisy") + shop + teamEntry("noisy", url, "keep", "noisy")}, 3},
 		"another team is dropped":  {[]string{rest("db|shop|noisy") + shop}, 2},
 		"a team that it never got": {[]string{rest("db|shop") + teamEntry("shop", url, "keep", "db|shop")}, 3},
-		"another storage":          {[]string{rest("db|shop") + teamEntry("shop", elsewhere, "keep", "shop")}, 2},
+		"another storage":          {[]string{rest("db|shop") + teamEntry("shop", elsewhere, "keep", "shop")}, 3},
+		"the team is renamed":      {[]string{rest("db|shop") + shop, rest("db|shop") + strings.Replace(shop, "name: shop", "name: x", 1)}, 3},
+		"the team is removed":      {[]string{rest("db|shop") + shop, rest("db|shop")}, 3},
 		"another tenant":           {[]string{strings.Replace(rest("db|shop"), "OrgID: rest", "OrgID: x", 1) + shop}, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -60,7 +66,6 @@ func TestBacklogKeepsTheSeriesOfANewDestination(t *testing.T) {
 				n.configure("remote_write:\n" + file)
 				expect.NoError(t, n.Reload())
 			}
-			n.ahead.Add(int64(3 * time.Second))
 			n.writeTeams("shop") // only the new destination gets this one
 			n.admin(http.MethodPost, "/v1/destination", map[string]string{"op": "resume", "name": "rest"})
 			n.eventually("delivered", func() bool { return n.destination("rest").Backlog.Entries == 0 })
@@ -75,7 +80,7 @@ func TestTeamIsNotMovedOutOfABacklogThatGetsAnotherAccount(t *testing.T) {
 	n := withTeamsBacklog(t, url)
 	n.eventually("an old backlog", func() bool { return n.destination("rest").Backlog.OldestSeconds > 5.5 })
 	n.configure("remote_write:\n" + teamEntry("rest", url+"/other", "drop", "db|shop") + teamEntry("shop", url, "keep", "shop"))
-	expect.Error(t, n.Reload(), nil, "that shop will not get")
+	expect.Error(t, n.Reload(), nil, "series that have moved to shop")
 }
 
 func TestBacklogOfANewTeamKeepsItsAccount(t *testing.T) {
@@ -88,24 +93,89 @@ func TestBacklogOfANewTeamKeepsItsAccount(t *testing.T) {
 		return n.Reload()
 	}
 	expect.NoError(t, reload("", "db|shop"))
-	expect.Error(t, reload("/other", "db|shop"), nil, "keep the tenant, user and path of rest until")
+	expect.Error(t, reload("/other", "db|shop"), nil, "another tenant, user or path must not get them")
 	expect.NoError(t, reload("", "db")) // the way out that the error names
 	expect.NoError(t, reload("/other", "db"))
 	expect.NoError(t, reload("/other", "db|shop"))
 }
 
-func TestNewTeamKeepsItsNameUntilItsBacklogIsDelivered(t *testing.T) {
+func (n *node) gapsAt(destination, cause string) (count int) {
+	var list api.GapList
+	_, text := n.admin(http.MethodGet, api.GapsPath, nil)
+	expect.NoError(n.t, json.Unmarshal([]byte(text), &list))
+	for _, g := range list.Gaps {
+		if g.Destination == destination && g.Cause == cause {
+			count++
+		}
+	}
+	return count
+}
+
+// The backlog is younger than a reload refuses.
+func TestMovedSeriesThatLoseTheirAccountAreAGap(t *testing.T) {
 	t.Parallel()
 	url := newStorage(t).URL
 	n := withTeamsBacklog(t, url)
-	n.eventually("an old backlog", func() bool { return n.destination("rest").Backlog.OldestSeconds > 6 })
-	reload := func(file string) error {
-		n.configure("remote_write:\n" + file)
+	n.ahead.Add(int64(-time.Minute))
+	n.configure("remote_write:\n" + teamEntry("rest", url+"/other", "drop", "db|shop|idle") + teamEntry("shop", url, "keep", "shop") +
+		teamEntry("idle", url, "keep", "idle"))
+	expect.NoError(t, n.Reload())
+	n.eventually("a gap", func() bool { return n.gapsAt("shop", "moved") == 1 })
+	expect.Equal(t, "gaps of a team without samples", n.gapsAt("idle", "moved"), 0)
+}
+
+func TestMovedSeriesThatHoldUpTheOthersCanBeSkipped(t *testing.T) {
+	t.Parallel()
+	var isLimited atomic.Bool
+	isLimited.Store(true)
+	url := serveTenants(t, func(string) int {
+		if isLimited.Load() {
+			return http.StatusTooManyRequests
+		}
+		return http.StatusNoContent
+	})
+	n := start(t, "remote_write:\n"+teamEntry("rest", url, "drop", "db"))
+	n.writeTeams("shop", "noisy", "other")
+	n.configure("remote_write:\n" + teamEntry("rest", url, "drop", "db|noisy") + teamEntry("noisy", url, "keep", "noisy"))
+	expect.NoError(t, n.Reload())
+	n.eventually("the advice", func() bool {
+		return slices.ContainsFunc(n.status().Problems, func(p api.Problem) bool {
+			return strings.Contains(p.Detail, "moved to noisy") && strings.Contains(p.Action, "destination skip --moved rest")
+		})
+	})
+	n.admin(http.MethodPost, "/v1/destination", map[string]string{"op": api.OpSkipMoved, "name": "rest"})
+	isLimited.Store(false)
+	n.eventually("delivered", func() bool { return n.destination("rest").Backlog.Entries == 0 })
+	expect.Equal(t, "delivered", n.destination("rest").Samples.Delivered, 2)
+	expect.Equal(t, "gaps", n.gapsAt("noisy", "skipped"), 1)
+}
+
+func TestNewNameWithOtherRulesWaitsForTheBacklog(t *testing.T) {
+	t.Parallel()
+	url := newStorage(t).URL
+	n := withTeamsBacklog(t, url)
+	n.ahead.Add(int64(time.Minute))
+	reload := func(regex string) error {
+		n.configure("remote_write:\n" + strings.Replace(teamEntry("rest", url, "drop", regex), "name: rest", "name: shared", 1))
 		return n.Reload()
 	}
-	rest := teamEntry("rest", url, "drop", "db|shop")
-	expect.NoError(t, reload(rest+teamEntry("shpo", url, "keep", "shop")))
-	expect.Error(t, reload(rest+teamEntry("shop", url, "keep", "shop")), nil, "keep shpo until rest has delivered")
-	expect.NoError(t, reload(teamEntry("rest", url, "drop", "db")))
-	expect.NoError(t, reload(rest+teamEntry("shop", url, "keep", "shop")))
+	expect.Error(t, reload("db|noisy"), nil, "rename it in one reload, and change the rules in another")
+	expect.NoError(t, reload("db"), reload("db|noisy"))
+	expect.Equal(t, "backlog", n.destination("shared").Backlog.Samples, 4)
+}
+
+func TestLevel9RefusesAReloadThatNeedsARecord(t *testing.T) {
+	t.Parallel()
+	const head = "cluster: {max_feature_level: 9}\nremote_write:\n"
+	url := newStorage(t).URL
+	rest := teamEntry("rest", url, "drop", "db")
+	n := start(t, head+rest)
+	reload := func(file string) error {
+		n.configure(head + file)
+		return n.Reload()
+	}
+	shop := teamEntry("shop", url, "keep", "shop")
+	expect.Error(t, reload(teamEntry("rest", url, "drop", "db|shop")+shop), nil, "moving series from rest to another destination needs feature level 10")
+	expect.Error(t, reload(strings.Replace(rest, "name: rest", "name: shared", 1)), nil, "renaming rest needs feature level 10")
+	expect.NoError(t, reload(teamEntry("rest", url, "drop", "db|noisy")))
 }

@@ -101,11 +101,12 @@ func overridePolicy(overrides []config.Override) func(fsm.GroupID, fsm.Policy) f
 	}
 }
 
-func egressDestinations(c *config.Config) []egress.Destination {
+// EgressDestinations returns the destinations of a configuration. It is exported for the simulator, see DataPath.
+func EgressDestinations(c *config.Config) []egress.Destination {
 	c = c.WithoutUnusedCredentials()
 	list := make([]egress.Destination, len(c.RemoteWrite))
-	for i := range c.RemoteWrite {
-		list[i] = egress.Destination{RemoteWrite: c.RemoteWrite[i]}
+	for i, identity := range c.Identities() {
+		list[i] = egress.Destination{RemoteWrite: c.RemoteWrite[i], Identity: identity}
 	}
 	return list
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/ingest"
 	"github.com/highlander-io/highlander/internal/periodic"
 	"github.com/highlander-io/highlander/server/disk"
@@ -23,7 +24,7 @@ type reloader struct {
 	options      Options
 	config       *atomic.Pointer[config.Config] // the configuration in force; only the reloader replaces it
 	ingest       *ingest.Handler
-	delivery     *Delivery
+	egress       *egress.Egress
 	updateMargin func()
 	logger       *slog.Logger
 	storage      *disk.Storage
@@ -114,7 +115,7 @@ func (r *reloader) reload() error {
 	if err != nil {
 		return err
 	}
-	if err := r.delivery.Reload(r.config.Load(), &next); err != nil {
+	if err := r.egress.Reload(EgressDestinations(&next)); err != nil {
 		return err
 	}
 	running := applicableConfig(r.config.Load(), next)
@@ -147,7 +148,7 @@ func (r *reloader) reload() error {
 func (r *reloader) awaitDelivery() {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	if err := r.delivery.Egress.AwaitChanges(ctx); err != nil {
+	if err := r.egress.AwaitChanges(ctx); err != nil {
 		r.logger.Warn("delivery has not switched to the reloaded configuration yet", "err", err)
 	}
 }

@@ -1,10 +1,7 @@
 package server_test
 
 import (
-	"github.com/highlander-io/highlander/api"
-
 	"net/http"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -33,17 +30,14 @@ func TestDestinationOfAFlagIsReplacedByANamedOne(t *testing.T) {
 			n.configure(withDestination(url))
 			expect.NoError(t, n.Reload())
 			send()
-			n.eventually("delivered", func() bool { return n.destination("lts").Samples.Delivered == 1 })
-			if !hasBacklog {
-				n.eventually("forgotten", func() bool { return n.destination("remote-0").Name == "" && len(n.status().Problems) == 0 })
-				return
+			want := uint64(2)
+			if hasBacklog {
+				expect.Equal(t, "backlog", n.destination("lts").Backlog.Samples, 2)
+				n.admin(http.MethodPost, "/v1/destination", map[string]string{"op": "resume", "name": "lts"})
+				want++
 			}
-			n.eventually("reported", func() bool {
-				return slices.ContainsFunc(n.status().Problems, func(p api.Problem) bool {
-					return p.Subject == "remote-0" && strings.Contains(p.Detail, "2 samples are waiting")
-				})
-			})
-			expect.Equal(t, "backlog", n.destination("remote-0").Backlog.Samples, 2)
+			n.eventually("delivered", func() bool { return n.destination("lts").Samples.Delivered == want })
+			n.eventually("renamed", func() bool { return n.destination("remote-0").Name == "" && len(n.status().Problems) == 0 })
 		})
 	}
 }
@@ -67,9 +61,8 @@ func TestDestinationIsRenamedDuringAnOutage(t *testing.T) {
 	n.eventually("registered", func() bool { return n.destination("lts").Name != "" })
 	expect.Equal(t, "status", n.write("?highlander_group=prod&highlander_source=a", at+2), http.StatusNoContent)
 	isUp.Store(true)
-	n.eventually("delivered", func() bool { return n.destination("lts").Samples.Delivered == 1 })
-	// The former name is forgotten only if its delivery has ended exactly where the new one's begins.
-	n.eventually("forgotten", func() bool { return n.destination("remote-0").Name == "" })
+	n.eventually("delivered", func() bool { return n.destination("lts").Samples.Delivered == 3 })
+	expect.Equal(t, "the former name", n.destination("remote-0").Name, "")
 }
 
 func TestOnlyTheSameAccountGetsTheBacklogOfAFormerName(t *testing.T) {
@@ -87,8 +80,8 @@ func TestOnlyTheSameAccountGetsTheBacklogOfAFormerName(t *testing.T) {
 		"the same token":   {"bearer_token: a", "authorization: {credentials: a}", 2},
 		"another password": {user, "basic_auth: {username: a, password: q}", 2},
 		"another way":      {user, user + ", enable_http2: false, tls_config: {server_name: x}", 2},
-		// The rules of the new name may omit the series of the second one.
-		"two new names": {user, user + "}, {name: team, url: URL, bearer_token: b", 0},
+		"other rules":      {user, user + ", write_relabel_configs: [{target_label: env, replacement: x}]", 0},
+		"two new names":    {user, user + "}, {name: a-team, url: URL, bearer_token: b", 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -110,8 +103,9 @@ func TestOnlyTheSameAccountGetsTheBacklogOfAFormerName(t *testing.T) {
 			n.eventually("registered", func() bool { return n.destination("new").Name != "" })
 			expect.Equal(t, "status", n.write("?highlander_group=prod&highlander_source=a", at+2), http.StatusNoContent)
 			isUp.Store(true)
-			n.eventually("delivered", func() bool { return n.destination("new").Samples.Delivered == 1 })
-			expect.Equal(t, "delivered of the former name", n.destination("old").Samples.Delivered, c.want)
+			n.eventually("delivered", func() bool { return n.destination("new").Backlog.Entries == 0 })
+			expect.Equal(t, "earlier samples that the new name has got", n.destination("new").Samples.Delivered-1, c.want)
+			expect.Equal(t, "the former name keeps its backlog", n.destination("old").Backlog.Samples > 0, c.want == 0)
 		})
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/api/proof"
 	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
@@ -74,15 +75,15 @@ type Server struct {
 	egressMetrics *prometheus.Registry
 	cleanups      []cleanup // undo the steps of Open
 
-	dir      *cluster.Dir // has the identity of the node, which `cluster join` changes
-	log      *wal.WAL
-	storage  *disk.Storage
-	reserve  *disk.Reserve
-	state    *fsm.FSM
-	ingest   *ingest.Handler
-	egress   *egress.Egress
-	delivery *Delivery
-	node     *cluster.Node
+	dir             *cluster.Dir // has the identity of the node, which `cluster join` changes
+	log             *wal.WAL
+	storage         *disk.Storage
+	reserve         *disk.Reserve
+	state           *fsm.FSM
+	ingest          *ingest.Handler
+	egress          *egress.Egress
+	tenantChangedAt proof.TenantChanges
+	node            *cluster.Node
 
 	late     late
 	reloader *reloader
@@ -153,7 +154,7 @@ func Open(ctx context.Context, options Options) (_ *Server, err error) {
 	}
 	s.finder = status.NewFinder(s.reporter, s.web)
 	s.upkeep = &upkeep{
-		members: s.node.Nodes, state: s.state, commit: s.proposer().commit, unconfiguredSince: s.finder.UnconfiguredSince,
+		members: s.node.Nodes, state: s.state, commit: s.proposer().commit,
 		now: s.options.Now, logger: s.logger,
 		rejectsWhenFull: func() bool { return s.Config().Storage.WhenFull != config.DropOldest },
 	}
@@ -165,7 +166,7 @@ func Open(ctx context.Context, options Options) (_ *Server, err error) {
 // buildParts makes the parts that work with the open cluster, and binds them for those that were built before.
 func (s *Server) buildParts() {
 	s.reloader = &reloader{
-		options: s.options, config: &s.config, ingest: s.ingest, delivery: s.delivery, updateMargin: s.updateMargin,
+		options: s.options, config: &s.config, ingest: s.ingest, egress: s.egress, updateMargin: s.updateMargin,
 		logger: s.logger, storage: s.storage, wanted: s.options.Config.Storage, segmentBytes: segmentBytes(sizedStorage(s.Config())),
 	}
 	s.reloader.overridden.Store(s.options.findOverriddenPath())
@@ -180,7 +181,8 @@ func (s *Server) buildParts() {
 	})
 	s.reporter = status.NewReporter(status.Deps{
 		Config: s.Config, ConfigFile: s.options.ConfigFile, Version: s.options.Version, Identity: s.dir.Identity,
-		Node: s.node, State: s.state, Log: s.log, Storage: s.storage, Gate: s.gate, Ingest: s.ingest, Egress: s.egress,
+		TenantChangedAt: s.tenantChangedAt,
+		Node:            s.node, State: s.state, Log: s.log, Storage: s.storage, Gate: s.gate, Ingest: s.ingest, Egress: s.egress,
 		Reloads: s.reloader, Failover: s.failover, Now: s.options.Now, Logger: s.logger,
 	})
 	s.leases = &admin.LeaseKeeper{
@@ -286,7 +288,11 @@ func (s *Server) openDataPath() error {
 	})
 	s.egressMetrics = prometheus.NewRegistry()
 	s.registry.MustRegister(s.egressMetrics) // while it is empty, so that its metrics may come and go
-	delivery, err := OpenDelivery(c, s.logger, egress.Options{
+	destinations := EgressDestinations(c)
+	notes := readNotes(c, destinations, s.options.Now(), s.logger)
+	s.tenantChangedAt = tenantChangedAt(s.state, notes, s.options.Now)
+	s.egress = egress.New(egress.Options{
+		Notes:              notes,
 		State:              s.state,
 		Log:                commandLog{s.log},
 		Node:               egressNode{&s.late},
@@ -299,12 +305,7 @@ func (s *Server) openDataPath() error {
 		LacksBacklog:       c.Node.Witness,
 		RegroupBytes:       s.regroupBytes,
 	})
-	if err != nil {
-		return err
-	}
-	s.delivery = delivery
-	s.egress = delivery.Egress
-	return nil
+	return s.egress.Load(destinations)
 }
 
 func (s *Server) openCluster(ctx context.Context) (err error) {

@@ -22,13 +22,12 @@ const (
 // upkeep makes changes that need the agreement of all members, while this node leads. It raises the feature level, and forgets destinations
 // that no configuration names.
 type upkeep struct {
-	members           func() []cluster.NodeStatus
-	state             *fsm.FSM
-	commit            func(ctx context.Context, command any) error
-	unconfiguredSince func() map[string]time.Time
-	rejectsWhenFull   func() bool
-	now               func() time.Time
-	logger            *slog.Logger
+	members         func() []cluster.NodeStatus
+	state           *fsm.FSM
+	commit          func(ctx context.Context, command any) error
+	rejectsWhenFull func() bool
+	now             func() time.Time
+	logger          *slog.Logger
 }
 
 func (u *upkeep) runOnLeader(ctx context.Context) error {
@@ -53,28 +52,8 @@ func (u *upkeep) runOnLeader(ctx context.Context) error {
 			}
 			u.logger.Info("destination forgotten: no configuration has named it for a day, and its backlog is empty", "destination", name)
 		}
-		u.forgetReplacedDestinations(ctx, members)
 	}
 	return nil
-}
-
-func (u *upkeep) forgetReplacedDestinations(ctx context.Context, members []cluster.NodeStatus) {
-	if len(u.unconfiguredSince()) == 0 {
-		return
-	}
-	all, reports := u.state.Destinations(), problems.ReadReports(members)
-	for i := range all {
-		name := all[i].Name
-		successor, isReplaced := problems.Replacement(&all[i], all, members, reports)
-		if !isReplaced {
-			continue
-		}
-		if err := u.commit(ctx, &fsm.DestinationOp{Op: fsm.OpForget, Name: name, Time: u.now().UnixMilli()}); err != nil {
-			u.logger.Debug("cannot forget a destination that was replaced; the leader tries again", "destination", name, "err", err)
-			continue
-		}
-		u.logger.Info("destination forgotten: another one with the same url gets all its samples", "destination", name, "replaced_by", successor)
-	}
 }
 
 func areAllReachable(members []cluster.NodeStatus) bool {
@@ -126,29 +105,28 @@ func (u *upkeep) raiseFeatureLevel(ctx context.Context, members []cluster.NodeSt
 // findUnusedDestinations lists the destinations that may be forgotten. One with a backlog or dead letters stays until
 // it alone is about to fill the log, and so to stop the writes for the others.
 func (u *upkeep) findUnusedDestinations(members []cluster.NodeStatus, now time.Time) (names []string) {
-	unconfigured := u.unconfiguredSince()
+	all := u.state.Destinations()
 	var kept []uint64 // the backlogs of the other destinations
-	for _, d := range u.state.Destinations() {
-		if _, isRemoved := unconfigured[d.Name]; !isRemoved {
+	for _, d := range all {
+		if d.Unconfigured == 0 {
 			kept = append(kept, d.Backlog.Bytes)
 		}
 	}
-	for name, since := range unconfigured {
-		d, known := u.state.Destination(name)
-		isEmpty := known && d.Backlog.Entries == 0 && d.DeadLetter == 0
-		isOld := now.Sub(since) >= problems.UnconfiguredMax
+	for _, d := range all {
+		isEmpty := d.Backlog.Entries == 0 && d.DeadLetter == 0
+		isOld := d.Unconfigured != 0 && now.Sub(time.UnixMilli(d.Unconfigured)) >= problems.UnconfiguredMax
 		isFarLargest := len(kept) > 0 && d.Backlog.Bytes/10 > slices.Max(kept)
-		isInTheWay := u.rejectsWhenFull() && admission.IsAnyNearlyFull(members) && isFarLargest && !u.mayBeRenamed(&d)
-		if (isEmpty || isInTheWay) && isOld && len(problems.ConfiguredOn(name, problems.ReadReports(members))) == 0 {
+		isInTheWay := u.rejectsWhenFull() && admission.IsAnyNearlyFull(members) && isFarLargest && !u.mayBeWanted(&d)
+		if (isEmpty || isInTheWay) && isOld && len(problems.ConfiguredOn(d.Name, problems.ReadReports(members))) == 0 {
 			names = append(names, d.Name)
 		}
 	}
 	return names
 }
 
-// mayBeRenamed reports whether another destination has the same URL, and has delivered nothing yet. The backlog of d is
-// then still wanted, and may only be waiting for the storage.
-func (u *upkeep) mayBeRenamed(d *fsm.Destination) bool {
+// mayBeWanted reports whether another destination has the same URL, and has delivered nothing yet. The storage may then
+// be down, and the operator may have meant to rename d.
+func (u *upkeep) mayBeWanted(d *fsm.Destination) bool {
 	return slices.ContainsFunc(u.state.Destinations(), func(other fsm.Destination) bool {
 		return other.Name != d.Name && other.URL == d.URL && other.Delivered == 0
 	})

@@ -19,7 +19,7 @@ func TestUnconfiguredDestinationIsForgotten(t *testing.T) {
 	url := newRefusingStorage(t)
 	n := start(t, withDestination(url))
 	add := func(name string) {
-		n.configure(fmt.Sprintf("remote_write: [{name: lts, url: '%s'}, {name: %s, url: '%[1]s'}]\n", url, name))
+		n.configure(fmt.Sprintf("remote_write: [{name: lts, url: '%s'}, {name: %s, url: '%[1]s', bearer_token: %[2]s}]\n", url, name))
 		expect.NoError(t, n.Reload())
 		n.eventually("registered", func() bool { return n.destination(name).Name != "" })
 	}
@@ -99,13 +99,13 @@ func TestRemovedDestinationDoesNotFillTheLog(t *testing.T) {
 	}
 }
 
-// The new name has no backlog of its own, because the full log rejects all writes.
+// The new name has another login, so it does not take over. It has no backlog of its own, because the full log rejects all writes.
 func TestRenamedDestinationKeepsTheBacklogThatFillsTheLog(t *testing.T) {
 	expect.Slow(t)
 	t.Parallel()
 	const storage = "storage: {max_bytes: 32MiB}\n"
 	url := serveTenants(t, func(string) int { return http.StatusServiceUnavailable })
-	n := start(t, storage+fmt.Sprintf("remote_write: [{name: old, url: '%s'}]\n", url))
+	n := start(t, storage+fmt.Sprintf("remote_write: [{name: old, url: '%s', bearer_token: old}]\n", url))
 	for range 200 {
 		if n.destination("old").Backlog.Bytes < 27<<20 {
 			n.writeNames("", 0, 200, longName)

@@ -30,8 +30,9 @@ func destinationCommand(p *program) *cli.Command {
 				Flags: adminFlags(), Action: p.action(changeDestination("resume", "Destination %[1]s receives samples again."))},
 			replayCommand(p),
 			{Name: "skip", ArgsUsage: "NAME", Usage: "drop the backlog: the destination never gets it",
-				Flags:  adminFlags(yesFlag(), &cli.Uint64Flag{Name: "to", Usage: "`INDEX` last entry of the log to skip (default: the whole backlog)"}),
-				Action: p.action(dropBacklog("skip", "Dropped %s of the backlog of %s."))},
+				Flags: adminFlags(yesFlag(), &cli.Uint64Flag{Name: "to", Usage: "`INDEX` last entry of the log to skip (default: the whole backlog)"},
+					&cli.BoolFlag{Name: "moved", Usage: "drop only the series that have moved to another destination"}),
+				Action: p.action(skipBacklog)},
 			{Name: "forget", ArgsUsage: "NAME...", Usage: "forget destinations that no configuration file names any more",
 				Description: "An unknown name is reported, but is not an error, so the command can be repeated. With --output json, it\n" +
 					"prints one object for each name.",
@@ -54,6 +55,21 @@ func changeDestination(op, done string) func(*invocation) error {
 		name := c.Args().First()
 		return c.sendChange("/v1/destination", api.DestinationChange{Op: op, Name: name}, done, name, humanize.Arguments(name))
 	}
+}
+
+func skipBacklog(c *invocation) error {
+	if !c.Bool("moved") {
+		return dropBacklog("skip", "Dropped %s of the backlog of %s.")(c)
+	}
+	if c.IsSet("to") {
+		return usageErrorf(c.Context, "--moved and --to cannot be combined")
+	}
+	name := c.Args().First()
+	if err := c.confirm("The waiting samples of the series that have moved from %s will reach no destination.", name); err != nil {
+		return err
+	}
+	return c.sendChange("/v1/destination", api.DestinationChange{Op: api.OpSkipMoved, Name: name},
+		"The moved series are dropped from the backlog of %s. `highlander gap list` shows what is missing.", name)
 }
 
 // dropBacklog returns the function of `destination skip` or `destination forget`, which drop a backlog or a part of it. done is the message

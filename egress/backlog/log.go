@@ -197,6 +197,7 @@ func (r *Reader) readLate(entry []byte) error {
 		return fmt.Errorf("want a late batch, got %T", command)
 	}
 	b := &r.last
+	r.state.FollowRenames(late, b.Index)
 	b.Batch = late.Batch
 	b.Late = late
 	b.Kind = LateOfOthers

@@ -78,7 +78,7 @@ type move struct {
 	from, to uint64
 	passed   fsm.Backlog
 	reason   string
-	periods  droppedPeriods
+	periods  DroppedPeriods
 }
 
 // count reads the entries in (after, d.To] once, and returns the cursor move for each lane. Each move has the totals
@@ -90,7 +90,7 @@ func (d Drop) count(ctx context.Context, after uint64) (map[backlog.Lane]*move, 
 		if lane.Purpose == backlog.Late { // it waits for the common cursor, which this drop moves too
 			end = d.To
 		}
-		moves[lane] = &move{from: at, to: min(d.To, end), reason: d.Reason, periods: droppedPeriods{}}
+		moves[lane] = &move{from: at, to: min(d.To, end), reason: d.Reason, periods: DroppedPeriods{}}
 	}
 	debts, lastBatch := backlog.NewDebts(d.destination()), after
 	for b, err := range d.Log.Read(ctx, backlog.Lane{}, after, d.To) {
@@ -106,7 +106,7 @@ func (d Drop) count(ctx context.Context, after uint64) (map[backlog.Lane]*move, 
 		for _, lane := range debts.LanesOwing(b) {
 			if m := moves[lane]; m != nil { // nil: the destination has just been forgotten
 				m.passed = m.passed.Plus(b.Backlog())
-				m.periods.add(b)
+				m.periods.Add(b)
 			}
 		}
 	}
@@ -138,7 +138,7 @@ func (r Raft) commitMoves(ctx context.Context, moves map[backlog.Lane]*move) err
 // periods as gaps first, so that the loss is not forgotten if the leader dies in between.
 func (r Raft) commitMove(ctx context.Context, lane backlog.Lane, m *move) error {
 	if lane.Purpose == backlog.Overtaken || !lane.IsBehindLive() { // dropping a replay or late batches opens no new gap
-		if err := r.commitGaps(ctx, fsm.OpAdd, m.periods.gaps(lane.Destination, m.reason)); err != nil {
+		if err := r.ListGaps(ctx, m.periods, lane.Destination, m.reason); err != nil {
 			return err
 		}
 	}
@@ -150,11 +150,16 @@ func (r Raft) commitMove(ctx context.Context, lane backlog.Lane, m *move) error 
 	})
 }
 
-// droppedPeriods has the sample times of the batches that a drop passes, by group.
-type droppedPeriods map[fsm.GroupID]fsm.Period
+// ListGaps lists periods as gaps of a destination.
+func (r Raft) ListGaps(ctx context.Context, periods DroppedPeriods, destination, cause string) error {
+	return r.commitGaps(ctx, fsm.OpAdd, periods.gaps(destination, cause))
+}
 
-// add extends the dropped period of the batch's group, so that it includes the batch's sample times.
-func (d droppedPeriods) add(b *backlog.Batch) {
+// DroppedPeriods has the sample times of the batches that a drop passes, by group.
+type DroppedPeriods map[fsm.GroupID]fsm.Period
+
+// Add extends the dropped period of the batch's group, so that it includes the batch's sample times.
+func (d DroppedPeriods) Add(b *backlog.Batch) {
 	if b.Counts.Samples() == 0 {
 		return
 	}
@@ -166,7 +171,7 @@ func (d droppedPeriods) add(b *backlog.Batch) {
 }
 
 // gaps returns a gap for each group, or a single gap for all groups if there are more than separateGapsMax.
-func (d droppedPeriods) gaps(destination, cause string) (gaps []fsm.GapRecord) {
+func (d DroppedPeriods) gaps(destination, cause string) (gaps []fsm.GapRecord) {
 	for _, id := range slices.SortedFunc(maps.Keys(d), fsm.GroupID.Compare) {
 		gaps = append(gaps, fsm.GapRecord{Group: &id, Destination: destination, Period: d[id], Cause: cause})
 	}

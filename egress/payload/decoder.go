@@ -28,6 +28,7 @@ type Filter struct {
 	// RefusesV2 reports whether any lane has found that. It may be nil.
 	RefusesV2 func() bool
 	Relabel   []*relabel.Config
+	Moved     *Moved        // may be nil
 	Shared    *SharedScans  // may be nil
 	AgeLimit  time.Duration // zero: none
 	Clock     *backlog.Clock
@@ -35,10 +36,6 @@ type Filter struct {
 	HoldsAged bool
 	// IsVictoriaMetrics reports whether the destination has answered as a storage that misreads custom buckets. It may be nil.
 	IsVictoriaMetrics func() bool
-
-	Handovers []Handover
-	// HandoverEnd returns the time from which a destination gets all batches, or 0 while it is not registered.
-	HandoverEnd func(destination string) int64
 
 	WithoutExemplars, WithoutHistograms, WithoutMetadata bool
 	// WithoutCustomBuckets makes these histograms classic series for any storage, in both protocols.
@@ -86,10 +83,10 @@ func (f *Filter) DropAged(r *Request) {
 // Decoder turns a batch into what the destination is to get: relabelled, in its protocol, and without what it must not
 // get. One goroutine at a time may use it.
 type Decoder struct {
-	filter    *Filter
-	rules     *relabeller
-	handovers []*handover
-	metadata  sentMetadata
+	filter   *Filter
+	rules    *relabeller
+	former   formerRules
+	metadata sentMetadata
 	// isProbing is set while batches are read out of turn, which must not change the remembered layouts.
 	isProbing bool
 	// Damage says why Decode has dropped a part of the last batch as unsendable.
@@ -103,11 +100,7 @@ type Decoder struct {
 
 // NewDecoder returns a decoder for the filter.
 func (f *Filter) NewDecoder() *Decoder {
-	d := &Decoder{filter: f, rules: newRelabeller(f.Relabel)}
-	for _, h := range f.Handovers {
-		d.handovers = append(d.handovers, &handover{to: h.To, former: newRelabeller(h.Former), taken: newRelabeller(h.Taken)})
-	}
-	return d
+	return &Decoder{filter: f, rules: newRelabeller(f.Relabel)}
 }
 
 // Body returns the decoded batch, which is valid until the next one is decoded.
@@ -229,8 +222,8 @@ func (d *Decoder) filterBody(b *backlog.Batch, dropped *Tally) (err error) {
 		dropped.Drop(DroppedRelabel, gone)
 		return d.replaceBody(raw, b.Protocol)
 	}
-	cuts, handovers := d.cutsFor(b), d.handoversFor(b)
-	if d.rules != nil && len(cuts) == 0 && len(handovers) == 0 {
+	cuts, moves := d.cutsFor(b), d.filter.Moved.After(b.Index-1)
+	if d.rules != nil && len(cuts) == 0 && moves == nil {
 		if shared := d.filter.Shared.placeFor(b); shared != nil {
 			return useRelabelled(shared.relabel(d.spare, b, d.rules))
 		}
@@ -251,8 +244,8 @@ func (d *Decoder) filterBody(b *backlog.Batch, dropped *Tally) (err error) {
 	if d.rules == nil {
 		return nil
 	}
-	if len(handovers) > 0 {
-		return useRelabelled(d.body.Relabel(d.spare, nil, d.rules.withHandovers(handovers)))
+	if moves != nil {
+		return useRelabelled(d.body.Relabel(d.spare, nil, d.relabelWithMoves(moves, b.Index)))
 	}
 	return useRelabelled(d.rules.relabel(d.spare, &d.body, d.body.LabelValues))
 }

@@ -81,7 +81,6 @@ type Deps struct {
 	OutOfOrderWindow time.Duration // zero: not known
 	Deadline         time.Duration // how long the first batch of a stretch waits for more
 	FullBatch        uint64        // this many samples are sent before the deadline; zero: all wait
-	End              uint64        // the last index that the lane may deliver; zero: no limit
 	IsNewestFirst    bool          // the destination has newest_first
 	// HurryUntil is the time up to which no batch waits for the deadline.
 	HurryUntil time.Time
@@ -280,9 +279,6 @@ func (p *planner) fillStretch(ctx context.Context, next *stretch) error {
 	if !exists || at > next.to {
 		return ErrCursorMoved
 	}
-	if p.End > 0 {
-		limit = min(limit, p.End)
-	}
 	end := p.endAtRecordedWindow(next)
 	_, present := p.Filter.Clock.Present()
 	p.newest = min(p.newest, present+fsm.FutureMax.Milliseconds())
@@ -419,7 +415,7 @@ func (p *planner) startStretch(ctx context.Context, next *stretch) error {
 	if !next.isFull || next.due != nil {
 		p.fullInRow = 0
 	}
-	if (p.fullInRow >= behindAfter || next.window != nil && p.fullInRow > 2) && !p.MayOvertake() && p.End == 0 {
+	if (p.fullInRow >= behindAfter || next.window != nil && p.fullInRow > 2) && !p.MayOvertake() {
 		if id, isFound := p.Lanes.DominantTenant(next.accounts); isFound {
 			// Let a failing group get its own cursor first. In its tenant's lane it would hold up the tenant's other
 			// groups.

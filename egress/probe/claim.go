@@ -31,7 +31,7 @@ type Claim struct {
 	// WithHistograms says that native histograms may be overtaken, so they need references of their own.
 	WithHistograms bool
 	Now            func() time.Time
-	// OwnAfter is the cursor at the time when this leader got new settings. Earlier entries may have gone to another
+	// OwnAfter is the cursor at the time when the destination last changed. Earlier entries may have gone to another
 	// account, or through other relabelling rules, so they supply no reference.
 	OwnAfter uint64
 

@@ -317,6 +317,8 @@ func (h *adminHandler) changeDestination(ctx context.Context, a api.DestinationC
 		err := h.deps.Egress.Skip(ctx, a.Name, a.To)
 		after, _ := h.deps.State.Destination(a.Name)
 		return api.Effect{Samples: after.Dropped[egress.DroppedSkipped] - before.Dropped[egress.DroppedSkipped]}, err
+	case api.OpSkipMoved:
+		return effect, h.deps.Egress.SkipMoved(ctx, a.Name)
 	case "pause":
 	case "resume":
 		h.deps.Egress.EndPauses(a.Name)
@@ -326,7 +328,7 @@ func (h *adminHandler) changeDestination(ctx context.Context, a api.DestinationC
 		}
 		effect.Samples = before.Backlog.Samples + before.DeadLetter
 	default:
-		return effect, fmt.Errorf("%w: op %q: expected pause, resume, skip or forget", api.ErrBadInput, a.Op)
+		return effect, fmt.Errorf("%w: op %q: expected pause, resume, skip, skip_moved or forget", api.ErrBadInput, a.Op)
 	}
 	if err := h.deps.Commit(ctx, &fsm.DestinationOp{Op: a.Op, Name: a.Name, Time: h.deps.Now().UnixMilli()}); err != nil {
 		return effect, err

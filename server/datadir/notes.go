@@ -105,27 +105,22 @@ func ReadLoss(dir string) (loss Loss, err error) {
 	return loss, nil
 }
 
-// rulesFile has the relabelling rules with which the node last ran. Releases up to 1.12.0 ignore it.
+// rulesFile has the relabelling rules with which release 1.13.0 last ran on the node.
 const rulesFile = "rules.json"
 
 // Rules are the write_relabel_configs of a destination.
 type Rules struct {
-	Account string          `json:"account"` // see config.Config.AccountHash
+	Account string          `json:"account"` // see config.Identity
 	Current json.RawMessage `json:"current"`
-	// Login is config.Config.LoginHash. It is the only field that stays when the destination is removed.
+	// Login is config.Config.LoginHashOf1130. It is the only field that stays when the destination is removed.
 	Login string `json:"login,omitempty"`
 	// Before has the rules that it had when each other destination was added, if they have changed since.
 	Before map[string]json.RawMessage `json:"before,omitempty"`
 }
 
-// ReadRules returns what WriteRules has saved, by destination, or nil if it was never called.
+// ReadRules returns the rules by destination, or nil if there is no such file.
 func ReadRules(dir string) (map[string]Rules, error) {
 	return readJSON[map[string]Rules](filepath.Join(dir, rulesFile))
-}
-
-// WriteRules replaces the rules of all destinations.
-func WriteRules(dir string, rules map[string]Rules) error {
-	return writeJSON(filepath.Join(dir, rulesFile), rules)
 }
 
 // sitesFile lists the groups whose sender is another highlander. Releases up to 1.8.0 ignore it.
@@ -147,22 +142,17 @@ func WriteSites(dir string, sites []Site) error {
 	return writeJSON(filepath.Join(dir, sitesFile), sites)
 }
 
-// tenantsFile says where each destination writes to. Releases up to 1.11.0 ignore it.
+// tenantsFile says where each destination wrote to when release 1.12.0 or 1.13.0 last ran on the node.
 const tenantsFile = "tenants.json"
 
 // Tenant is where a destination writes to, according to this node's configuration.
 type Tenant struct {
-	Hash string `json:"hash"` // see config.Config.TenantHash
+	Hash string `json:"hash"` // see config.Identity
 	// ChangedAt is when this node saw Hash change, in Unix milliseconds. It is 0 if it never has.
 	ChangedAt int64 `json:"changed_at,omitempty"`
 }
 
-// ReadTenants returns what WriteTenants has saved, by destination, or nil if it was never called.
+// ReadTenants returns the tenants by destination, or nil if there is no such file.
 func ReadTenants(dir string) (map[string]Tenant, error) {
 	return readJSON[map[string]Tenant](filepath.Join(dir, tenantsFile))
-}
-
-// WriteTenants replaces the tenants of all destinations.
-func WriteTenants(dir string, tenants map[string]Tenant) error {
-	return writeJSON(filepath.Join(dir, tenantsFile), tenants)
 }

@@ -3,14 +3,11 @@ package problems
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"time"
 
 	"github.com/highlander-io/highlander/api"
-	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
@@ -36,13 +33,26 @@ func findFailingDestinations(state, sentence, action string) func(*Observation, 
 			}
 			if _, known := l.Registered[d.Name]; known && d.Configured && d.State == state && l.Now.Sub(d.Since) >= failingAfter {
 				login := l.loginAdvice(d.Name)
-				report(api.Problem{
+				report(withMovedSeries(&d, api.Problem{
 					Subject: d.Name, Since: d.Since, Cause: causeOf("error", l.commonPart(d.Error, d.Name), fmt.Sprint(login != "")),
 					Text: fmt.Sprintf(sentence, d.Name, d.Error), Detail: l.backlogText(d.Name), Action: action + login,
-				})
+				}))
 			}
 		}
 	}
+}
+
+// withMovedSeries adds to the problem of a destination that its backlog has series which its present rules drop. They
+// may be what exceeds a limit of the storage.
+func withMovedSeries(d *egress.Status, p api.Problem) api.Problem {
+	if len(d.MovedTo) > 0 {
+		p.Cause = causeOf("moved", d.Name)
+		p.ActionPerSubject = true
+		p.Detail += fmt.Sprintf(" They include earlier samples of the series that have moved to %s.", egress.DescribeTakers(d.MovedTo))
+		p.Action += fmt.Sprintf(" If the moved series hold up the others, drop them: `highlander destination skip --moved %s`",
+			humanize.Arguments(d.Name))
+	}
+	return p
 }
 
 // loginAdvice returns a further sentence for a destination that fetches its credentials from another server.
@@ -189,7 +199,7 @@ func findDestinationBehind(l *Observation, report func(api.Problem)) {
 				Action: fmt.Sprintf("When the storage is ready: `highlander destination resume %s`", humanize.Arguments(d.Name)),
 			})
 		case d.State == egress.Up && !l.Past.backlogHasShrunk(d.Name, l.Registered[d.Name].Backlog.Samples, l.Now):
-			report(l.describeSlowDelivery(d))
+			report(withMovedSeries(&d, l.describeSlowDelivery(d)))
 		}
 	}
 }
@@ -213,10 +223,7 @@ func findDestinationUnconfigured(l *Observation, report func(api.Problem)) {
 				Action: "Remove it or another destination from remote_write, and reload. `highlander destination forget` frees a slot.",
 			})
 		case !d.Configured:
-			_, isReplaced := Replacement(&registered, slices.Collect(maps.Values(l.Registered)), l.Members, l.Reports)
-			if !isReplaced { // otherwise the leader is about to forget it
-				report(l.describeUnconfigured(registered))
-			}
+			report(l.describeUnconfigured(registered))
 		}
 	}
 }
@@ -295,33 +302,6 @@ func findTenantRefused(l *Observation, report func(api.Problem)) {
 			report(p)
 		}
 	}
-}
-
-// flagName matches the names of the destinations that --remote-write.url makes.
-var flagName = regexp.MustCompile(`^remote-\d+$`)
-
-// Replacement returns the destination that has taken over from old, if old was created by --remote-write.url. This
-// happens when the flag is replaced by a configuration file. old can then be forgotten without loss: no node names it,
-// and its whole backlog goes to the same URL under the new name.
-//
-// A destination that an operator has named is never replaced, because two destinations may share a URL but have
-// different tenants.
-func Replacement(old *fsm.Destination, all []fsm.Destination, members []cluster.NodeStatus, reports map[string]NodeReport) (string, bool) {
-	if !flagName.MatchString(old.Name) || old.DeadLetter > 0 || len(old.Holds) > 0 {
-		return "", false
-	}
-	isUnknown := func(m cluster.NodeStatus) bool { return reports[m.Name].Hashes == nil }
-	if slices.ContainsFunc(members, isUnknown) || len(ConfiguredOn(old.Name, reports)) > 0 {
-		return "", false
-	}
-	for i := range all {
-		// The two counts are equal if the new destination began exactly where delivery to the old one ended.
-		d := &all[i]
-		if d.URL == old.URL && d.Accepted-d.Replayed == old.Backlog.Samples && len(ConfiguredOn(d.Name, reports)) == len(reports) {
-			return d.Name, true
-		}
-	}
-	return "", false
 }
 
 // findRegroupingLimited finds destinations whose samples are not regrouped by series, because the series do not fit in

@@ -1,7 +1,6 @@
 package status
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -37,7 +36,6 @@ type Finder struct {
 	term           uint64       // in which this node has last led
 	level          *uint64      // the feature level when this node was last ready; nil if it never was
 	loss           datadir.Loss // of the last repair, until it is acknowledged
-	unconfigured   periodic.Latest[map[string]time.Time]
 
 	reachable map[string]time.Time // see reachableSince
 }
@@ -71,7 +69,6 @@ func (f *Finder) Run(ctx context.Context) error {
 	var saving sync.WaitGroup // a disk that hangs must not delay the problems
 	defer saving.Wait()
 	saving.Go(func() { f.reporter.rememberSites(ctx) })
-	saving.Go(func() { f.reporter.rememberTenants(ctx) })
 	for range periodic.PacedTicks(ctx, f.reporter.paced(problemInterval)) {
 		f.Update()
 	}
@@ -90,7 +87,6 @@ func (f *Finder) Update() {
 	f.reporter.own.Store(problems.NodeReport{Problems: own, Hashes: l.Config.Hashes(), FullIn: api.FiniteOrNil(l.Disk.TimeToFull)})
 	destinations := f.deps.State.Destinations()
 	f.reporter.history.AddPoints(destinations, now)
-	f.recordUnconfigured(destinations, now)
 	if l.Leaderless == nil { // a node that is not ready may still be replaying old drops from its log
 		f.drops = f.drops.Update(destinations, now)
 		f.recordFeatureLevel(l.FeatureLevel, now)
@@ -121,22 +117,6 @@ func (f *Finder) Update() {
 		p.Update(list, now, true)
 	}
 	p.LogChanges(f.deps.Logger, now, f.isHealthy, logs)
-}
-
-// UnconfiguredSince returns the registered destinations that are missing from this node's configuration, and since
-// when. Every node keeps these times, so that a new leader knows them.
-func (f *Finder) UnconfiguredSince() map[string]time.Time { return f.unconfigured.Load() }
-
-// recordUnconfigured updates the result of UnconfiguredSince. A destination keeps the time at which it was first found
-// missing from the configuration, until it is configured again or forgotten.
-func (f *Finder) recordUnconfigured(destinations []fsm.Destination, now time.Time) {
-	known, next := f.unconfigured.Load(), map[string]time.Time{}
-	for _, d := range destinations {
-		if !f.deps.Egress.Configured(d.Name) {
-			next[d.Name] = cmp.Or(known[d.Name], now)
-		}
-	}
-	f.unconfigured.Store(next)
 }
 
 // recordFeatureLevel logs an increase of the feature level, which cannot be undone. The initial level of a new cluster

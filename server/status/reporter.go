@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/api/proof"
 	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
@@ -30,7 +31,6 @@ import (
 	"github.com/highlander-io/highlander/ingest"
 	"github.com/highlander-io/highlander/internal/periodic"
 	"github.com/highlander-io/highlander/server/admission"
-	"github.com/highlander-io/highlander/server/datadir"
 	"github.com/highlander-io/highlander/server/disk"
 	"github.com/highlander-io/highlander/server/failover"
 	"github.com/highlander-io/highlander/server/problems"
@@ -40,21 +40,22 @@ import (
 
 // Deps is what this package needs of the node.
 type Deps struct {
-	Config     func() *config.Config // returns the configuration in force
-	ConfigFile string                // empty if the node runs without a file
-	Version    string
-	Identity   func() cluster.Identity
-	Node       *cluster.Node
-	State      *fsm.FSM
-	Log        Log
-	Storage    *disk.Storage
-	Gate       *admission.Gate
-	Failover   *failover.Node
-	Ingest     *ingest.Handler
-	Egress     *egress.Egress
-	Reloads    Reloads
-	Now        func() time.Time
-	Logger     *slog.Logger
+	Config          func() *config.Config // returns the configuration in force
+	ConfigFile      string                // empty if the node runs without a file
+	TenantChangedAt proof.TenantChanges
+	Version         string
+	Identity        func() cluster.Identity
+	Node            *cluster.Node
+	State           *fsm.FSM
+	Log             Log
+	Storage         *disk.Storage
+	Gate            *admission.Gate
+	Failover        *failover.Node
+	Ingest          *ingest.Handler
+	Egress          *egress.Egress
+	Reloads         Reloads
+	Now             func() time.Time
+	Logger          *slog.Logger
 }
 
 // Reloads tells how the reloads of the configuration went.
@@ -90,7 +91,6 @@ type Reporter struct {
 	hashed   periodic.Latest[hashedConfig]
 	sites    periodic.Latest[map[fsm.GroupID]bool]
 	saved    periodic.Latest[map[fsm.GroupID]*api.SiteReport] // the reports in this node's file
-	tenants  periodic.Latest[map[string]datadir.Tenant]
 }
 
 // NewReporter returns a reporter. It knows no problems until a Finder runs.

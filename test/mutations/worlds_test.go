@@ -4,16 +4,16 @@ package mutations
 var ofWorlds = []mutation{
 	{
 		name:     "a new name with another login gets the former backlog",
-		file:     "egress/destination.go",
-		old:      " && !e.isOtherAccount(old.Name, t)",
-		new:      "",
+		file:     "egress/configure.go",
+		old:      "isSameLogin := entry.Login == old.Entry.Login",
+		new:      "isSameLogin := true",
 		caughtBy: worldsFrom(9502031, "not meant for it"),
 	},
 	{
 		name:     "a reload gives the backlog of a new team another account",
-		file:     "server/former_rules.go",
-		old:      "if running.AccountHash(before) != next.AccountHash(after) {",
-		new:      "if false {",
+		file:     "egress/moved_backlog.go",
+		old:      "if d == nil || d.Entry.Account == to.Account {",
+		new:      "if true {",
 		caughtBy: worldsFrom(9501069, "does not arrive"),
 	},
 	{

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/harness"
 )
@@ -168,7 +169,9 @@ func startWrongReleases(t *testing.T, triesOldRelease bool) {
 		n.Start().WaitEnd()
 	}
 	n.Program = ""
-	n.Start().WaitReady().Stop()
+	n.Start().WaitReady()
+	s.WaitDrained("lts")
+	n.Stop()
 
 	n.Program = harness.ReleaseBinary(t, harness.Release010)
 	n.Start().WaitEnd()
@@ -185,13 +188,21 @@ func TestRecordedTenantsOfAReleaseShowOnlyRealChanges(t *testing.T) {
 	lts := s.Storage.Destination()
 	lts["headers"] = harness.Map{"X-Scope-OrgID": "other"}
 	n.Config["remote_write"].([]harness.Map)[0] = lts
-	n.Start()
-	var tenants map[string]struct {
-		ChangedAt int64 `json:"changed_at"`
+	n.Start().WaitReady().Stop()
+	var changed []string
+	for line := range strings.Lines(n.Must("wal", "dump", "--output", "json")) {
+		var entry struct {
+			Kind    string        `json:"kind"`
+			Command fsm.Configure `json:"command"`
+		}
+		if json.Unmarshal([]byte(line), &entry) != nil || entry.Kind != "configure" {
+			continue
+		}
+		for _, d := range entry.Command.Destinations {
+			if d.TenantChanged > 0 {
+				changed = append(changed, d.Name)
+			}
+		}
 	}
-	expect.Eventually(t, "the new tenant of lts to be recorded", func() error {
-		err := json.Unmarshal(expect.Value(os.ReadFile(filepath.Join(n.Dir, "tenants.json"))), &tenants)
-		return errors.Join(err, expect.ErrorUnless(tenants["lts"].ChangedAt > 0, "%+v", tenants))
-	})
-	expect.Equal(t, "change of archive's tenant", tenants["archive"].ChangedAt, 0)
+	expect.Equal(t, "destinations with another tenant", strings.Join(changed, " "), "lts")
 }

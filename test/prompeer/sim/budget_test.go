@@ -22,11 +22,9 @@ var budget = map[excuse]int{
 }
 
 // The same for known faults: how many there are, and in how many of those worlds each shows.
-const knownFaultsMax, knownOfAccountsMax = 5, 10
+const knownFaultsMax, knownOfAccountsMax = 5, 1
 
-var knownBudget = map[string]int{
-	"moved-to-existing": 1, "moved-to-other-host": 2, "rename-not-recognized": 3,
-}
+var knownBudget = map[string]int{}
 
 // knownSlack is budgetSlack for all known faults together.
 const knownSlack = 1

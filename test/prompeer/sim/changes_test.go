@@ -1,11 +1,14 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -33,7 +36,7 @@ type version struct {
 	entries
 	way          way
 	began, ended time.Duration     // the change to it, until all its destinations were registered
-	index        uint64            // of the log when the change ended
+	index        uint64            // of the command that has recorded it, or of the log when the change ended
 	cursors      map[string]uint64 // the lowest cursor of each destination when the change began
 }
 
@@ -48,7 +51,7 @@ func (w *world) change(how way, text string, edit edit) {
 	c.changing <- struct{}{}
 	defer func() { <-c.changing }()
 	running, leader := w.inForce(), c.leader.Load()
-	next := version{entries: edit(slices.Clone(running)), way: how, began: w.now(), cursors: map[string]uint64{}}
+	next := version{entries: edit(slices.Clone(running)), way: how, began: w.now(), index: math.MaxUint64, cursors: map[string]uint64{}}
 	if next.entries == nil {
 		return
 	}
@@ -57,15 +60,16 @@ func (w *world) change(how way, text string, edit edit) {
 		next.cursors[d.Name] = lowest.Cursor
 	}
 	if how == byReload {
-		if err := leader.reload(running, next.entries); err != nil {
+		if err := leader.reload(next.entries); err != nil {
 			w.note(event{at: w.now(), kind: eventRefused, text: fmt.Sprint(text, ": ", err)})
 			return
 		}
 	}
+	w.configuredAt.Store(0)
 	w.versions = append(w.versions, next)
 	for _, n := range c.nodes {
 		p := n.process.Load()
-		if p != leader && (how != byReload || p.reload(running, next.entries) != nil) {
+		if p != leader && (how != byReload || p.reload(next.entries) != nil) {
 			p.openDelivery()
 		}
 	}
@@ -76,22 +80,17 @@ func (w *world) change(how way, text string, edit edit) {
 	w.note(event{at: next.began, until: w.now(), kind: eventChange, text: fmt.Sprintf("%s, by %s: %s", text, how, w.file(next.entries))})
 }
 
-func (p *process) reload(running, next entries) error {
-	return p.delivery.Reload(p.node.parse(p.cluster.world.file(running)), p.node.parse(p.cluster.world.file(next)))
+func (p *process) reload(next entries) error {
+	return p.delivery.Reload(p.cluster.world.destinationsOf(next))
 }
 
 func (p *process) restartDelivery(how way) {
-	w := p.cluster.world
 	if how == byRestart {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		_ = p.delivery.Egress.Quiesce(ctx) // a node stops even if a request is still in flight
+		_ = p.delivery.Quiesce(ctx) // a node stops even if a request is still in flight
 	}
 	p.stopDelivery()
-	if how == byEmptyDisk {
-		p.node.notes = w.t.TempDir()
-		p.node.knowsFrom = len(w.versions) - 1
-	}
 	time.Sleep(electionTime)
 	p.openDelivery()
 	p.startDelivery()
@@ -99,20 +98,24 @@ func (p *process) restartDelivery(how way) {
 
 // awaitRegistration ends the change to the last version.
 func (w *world) awaitRegistration(leader *process) {
-	v, state := &w.versions[len(w.versions)-1], w.cluster.state.Load()
-	isMissing := func(e entry) bool {
-		d, _ := state.Destination(e.name)
-		return d.URL != e.url()
+	v := &w.versions[len(w.versions)-1]
+	isMissing := func(to egress.Destination) bool {
+		d, _ := w.cluster.state.Load().Destination(to.Name)
+		return d.URL != to.URL || d.Entry != to.Entry()
 	}
-	expect.NoError(w.t, leader.delivery.Egress.AwaitChanges(context.Background()))
-	for slices.ContainsFunc(v.entries, isMissing) {
+	isLeftOver := func(d fsm.Destination) bool {
+		return d.Unconfigured == 0 && !slices.ContainsFunc(v.entries, func(e entry) bool { return e.name == d.Name })
+	}
+	configured := w.destinationsOf(v.entries)
+	expect.NoError(w.t, leader.delivery.AwaitChanges(context.Background()))
+	for slices.ContainsFunc(configured, isMissing) || slices.ContainsFunc(w.cluster.state.Load().Destinations(), isLeftOver) {
 		if time.Sleep(10 * time.Millisecond); w.now() > v.began+time.Minute {
 			w.t.Error("a destination is not registered:", w.file(v.entries))
 			break
 		}
 	}
 	v.ended = w.now()
-	v.index = state.Applied()
+	v.index = cmp.Or(w.configuredAt.Load(), w.cluster.state.Load().Applied())
 }
 
 // forget gives up the backlog of a destination that was removed.

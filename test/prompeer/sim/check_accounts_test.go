@@ -15,7 +15,6 @@ import (
 
 const (
 	kindAccountLacks = "account: a sample that is meant for it does not arrive"
-	kindStranded     = "account: the backlog of a former name is not delivered"
 	kindUnreported   = "account: refused samples are not counted and reported"
 	kindLeak         = "account: it gets a sample that is not meant for it"
 	kindSentTwice    = "account: it stores a sample twice, without a fault"
@@ -85,11 +84,7 @@ func (o *outcome) checkArrived(id int) {
 			for _, p := range o.logged[key] {
 				d := delivery{route: o.routeOf(id, g, s, p), origin: origin{group: g, series: s}, logged: p}
 				switch {
-				case !d.isOwed || o.hasArrived(d, partKeys):
-				case o.isStranded(d):
-					if last := o.inForce().find(id); last != nil {
-						o.blameDelivery(d, noExcuse, kindStranded, "%s is now %s, and keeps %s", d.name, last.name, key)
-					}
+				case !d.isOwed || o.hasArrived(d, partKeys) || o.isStranded(d) || o.isListedAsMoved(d):
 				case o.mayBeRefused(d):
 					refused[d.name] = append(refused[d.name], d)
 				case s.form == customForm && value.IsStaleNaN(p.value):
@@ -179,6 +174,24 @@ func (o *outcome) isStranded(d delivery) bool {
 	lowest, _, _ := state.LowestCursor()
 	isConfigured := slices.ContainsFunc(o.inForce(), func(e entry) bool { return e.name == d.name })
 	return !isConfigured && lowest.Cursor < d.logged.index
+}
+
+// isListedAsMoved reports whether a gap has a sample of a moved series whose former account was replaced. A reload may do
+// that only to samples that are in transit.
+func (o *outcome) isListedAsMoved(d delivery) bool {
+	isReplaced := false
+	for n := d.moved; n > 0 && n <= d.last; n++ {
+		v := o.versions[n]
+		isInTransit := d.logged.at >= v.began-5*time.Second || o.hadWrongClock(d.group)
+		if e := v.find(d.id); e != nil && !e.hasAccountOf(o.versions[n-1].find(d.id)) {
+			isReplaced = v.way != byReload || isInTransit
+			break
+		}
+	}
+	return isReplaced && slices.ContainsFunc(o.gaps, func(g fsm.GapRecord) bool {
+		isOfGroup := g.Group == nil || *g.Group == d.group.id
+		return g.Cause == fsm.CauseMoved && isOfGroup && (g.From <= d.logged.time && d.logged.time <= g.To || o.hadWrongClock(d.group))
+	})
 }
 
 // mayBeRefused reports whether a storage, or sample_age_limit, has a reason to refuse a sample.

@@ -671,7 +671,7 @@ func (o *outcome) excuseForUndelivered(g *group, lacking int) excuse {
 // only the classic series, after a source with remote write 1.0 has sent the histogram in its native form.
 func (o *outcome) excuseForUnendedForm(d delivery) excuse {
 	converted := o.lastConverted(d)
-	hasNewLeader := o.deliveries[len(o.deliveries)-1].at > converted
+	hasNewLeader := o.deliveryBegan > converted
 	hasBeenNative := slices.ContainsFunc(d.places, func(to place) bool {
 		native := o.accounts.stored[address{to, d.series.key}]
 		return isOpenAt(native, d.logged.time) && len(o.switchovers[d.group.id]) > 1

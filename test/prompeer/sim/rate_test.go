@@ -21,7 +21,7 @@ const (
 
 // losesSample reports whether a failure is the loss of a sample of the current source, or a leak. No rate excuses that.
 func losesSample(f failure) bool {
-	return f.is(kindMissing, kindUndelivered, kindUndrained, kindPathLoses, kindAccountLacks, kindStranded, kindUnreported, kindLeak)
+	return f.is(kindMissing, kindUndelivered, kindUndrained, kindPathLoses, kindAccountLacks, kindUnreported, kindLeak)
 }
 
 // faultyWorldsMax returns how many of the worlds may be faulty: a quantile of the Poisson distribution.

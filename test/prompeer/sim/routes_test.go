@@ -1,23 +1,18 @@
 package sim
 
-import (
-	"slices"
-	"time"
-)
+import "slices"
 
 // This file says where a sample belongs, by these rules alone:
 //
 //   - A destination owes the samples that the log accepts while it is configured, and that its rules keep at that time.
 //   - A backlog is sent with the present settings. So it may go to a later account, or be dropped by a later rule.
 //   - The exception is a series that has moved to another destination. The former account must still get its backlog.
+//     If that account is replaced, other than by a reload, the backlog is listed as a gap.
 //   - A new name with the same login continues a destination. A destination that is removed keeps its backlog.
-
-// changeTakes is for how long after a change new samples may still follow the former configuration.
-const changeTakes = 2 * time.Second
 
 // route says what one destination must and may do with a sample.
 type route struct {
-	name   string  // of the destination when the log accepted the sample
+	name   string  // the last one of the destination
 	places []place // where it may arrive
 	isOwed bool    // it must arrive at one of them
 	// mustConvert says that custom buckets count only as classic series.
@@ -46,21 +41,15 @@ func (w *world) routeOf(id int, g *group, s *series, p loggedPoint) route {
 			r.places = append(r.places, e.placeFor(g))
 		}
 	}
-	for before := n; before > 0 && p.at <= w.versions[before].ended+changeTakes; before-- {
-		allow(w.versions[before-1].find(id))
-	}
-	if n+1 < len(w.versions) && w.versions[n].find(id) == nil && p.at >= w.versions[n+1].began {
-		n++ // the destination is being added, and may be registered already
-	}
 	e := w.versions[n].find(id)
 	if e == nil {
 		return r
 	}
 	allow(e)
-	r.name = e.name
-	r.isOwed = n == r.first && e.keeps(s)
+	r.name = w.lastNameOf(id)
+	r.isOwed = e.keeps(s)
 	r.mustConvert = e.convertsBuckets || e.withoutNative
-	for r.last = n; r.last+1 < len(w.versions) && w.versions[r.last+1].cursors[r.name] < p.index; r.last++ {
+	for r.last = n; r.last+1 < len(w.versions) && w.versions[r.last+1].cursors[e.name] < p.index; r.last++ {
 		before, next := w.versions[r.last].entries, w.versions[r.last+1].entries
 		if e = next.find(id); e == nil {
 			break
@@ -80,6 +69,15 @@ func (w *world) routeOf(id int, g *group, s *series, p loggedPoint) route {
 		}
 	}
 	return r
+}
+
+func (w *world) lastNameOf(id int) (name string) {
+	for _, v := range w.versions {
+		if e := v.find(id); e != nil {
+			name = e.name
+		}
+	}
+	return name
 }
 
 // destinationIDs returns the ids of all entries that the world has had.

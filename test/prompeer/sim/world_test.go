@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -66,7 +67,8 @@ type world struct {
 
 	// cluster.changing guards these.
 	versions       []version
-	deliveries     []deliveryStart
+	deliveryBegan  time.Duration              // when the last leader began to deliver
+	configuredAt   atomic.Uint64              // the index of the last command that has recorded the destinations
 	forgotten      map[string]fsm.Destination // as they were last
 	lastName       int
 	hasLostMachine bool

@@ -1,0 +1,115 @@
+package egress
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/egress/backlog"
+	"github.com/highlander-io/highlander/egress/moved"
+	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/internal/humanize"
+)
+
+const (
+	// transitMax is the age up to which a backlog is only what a healthy destination has in transit.
+	transitMax = 5 * time.Second
+	// afterAll is the index of a change that is not committed.
+	afterAll = math.MaxUint64
+
+	needsLevel10 = "needs feature level 10: upgrade all nodes, start those that are down, and remove cluster.max_feature_level"
+)
+
+// checkReload refuses new settings that would drop or strand waiting samples, or that the cluster cannot record yet.
+func (e *Egress) checkReload(next map[string]*target) error {
+	if e.options.LacksBacklog {
+		return nil
+	}
+	ctx, r, running := context.Background(), e.readRegistry(), e.currentTargets()
+	changes := e.readChanges(ctx, running)
+	for name, d := range r {
+		if t := running[name]; t != nil && d.Entry.IsZero() {
+			d.Entry = t.entry
+		}
+	}
+	c := r.compare(next, func(*fsm.Destination) bool { return false })
+	if level := e.options.State.FeatureLevel(); level < fsm.Level10 {
+		if what := e.describeRecord(c, r); what != "" {
+			return fmt.Errorf("%s %s", what, needsLevel10)
+		}
+	}
+	for _, lost := range r.findLostMoves(c, changes, next) {
+		if err := e.checkLostMove(ctx, lost); err != nil {
+			return err
+		}
+	}
+	return e.checkNewNames(c, r)
+}
+
+// describeRecord returns a part of c that is safe only if the state records it, or "".
+func (e *Egress) describeRecord(c *fsm.Configure, r registry) string {
+	changes := r.changesOf(c)
+	for i := range c.Destinations {
+		to := &c.Destinations[i]
+		switch d := r[to.Name]; {
+		case to.FormerName != "":
+			return "renaming " + humanize.Name(to.FormerName)
+		case d == nil:
+		case moved.Find(changes, d.Name, d.Entry.Account) != nil:
+			return "moving series from " + humanize.Name(d.Name) + " to another destination"
+		case d.Entry.Tenant != to.Tenant && e.options.State.Verification(d.Name).Last.Time != 0:
+			return "changing the tenant of " + humanize.Name(d.Name) + ", which has been verified,"
+		}
+	}
+	return ""
+}
+
+func (e *Egress) checkLostMove(ctx context.Context, lost movedBacklog) (refusal error) {
+	err := e.visitMoved(ctx, lost, func(first *backlog.Batch, takers []string) bool {
+		if age := e.options.Now().Sub(time.UnixMilli(first.Time)); age > transitMax {
+			refusal = fmt.Errorf("%[1]s has a backlog of %[2]s with series that have moved to %[3]s, and another tenant, user or "+
+				"path must not get them: keep these settings until it has delivered that backlog, or let it keep the series again. "+
+				"To drop them, reload with only the new rules, and run `highlander destination skip --moved %[4]s`",
+				humanize.Name(lost.dest.Name), humanize.Duration(age), DescribeTakers(takers), humanize.Arguments(lost.dest.Name))
+		}
+		return false
+	})
+	return cmp.Or(refusal, err)
+}
+
+// DescribeTakers lists the destinations to which series have moved.
+func DescribeTakers(names []string) string {
+	var texts []string
+	for _, name := range names {
+		if name == "" {
+			texts = append(texts, "a forgotten destination")
+		} else {
+			texts = append(texts, humanize.Name(name))
+		}
+	}
+	return humanize.List(texts)
+}
+
+// checkNewNames refuses a new name that misses being a rename only by its rules. Its newer samples would make the storage
+// refuse the backlog of the former name.
+func (e *Egress) checkNewNames(c *fsm.Configure, r registry) error {
+	for _, name := range slices.Sorted(maps.Keys(r)) {
+		old := r[name]
+		heir := slices.IndexFunc(c.Destinations, func(to fsm.Configured) bool {
+			return r[to.Name] == nil && to.FormerName == "" && to.URL == old.URL && to.Login == old.Entry.Login
+		})
+		if heir < 0 || !slices.Contains(c.Unconfigured, name) {
+			continue
+		}
+		if age := e.ageOfBacklog(old); age > transitMax {
+			return fmt.Errorf("%[1]s has a backlog of %[3]s that %[2]s would not get, because their write_relabel_configs differ: "+
+				"rename it in one reload, and change the rules in another",
+				humanize.Name(name), humanize.Name(c.Destinations[heir].Name), humanize.Duration(age))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,125 @@
+package egress
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/highlander-io/highlander/egress/backlog"
+	"github.com/highlander-io/highlander/fsm"
+)
+
+// Note is what releases 1.12.0 and 1.13.0 have saved about a destination on this node. It counts until the state has an
+// entry for that destination.
+type Note struct {
+	fsm.Entry
+	TenantChanged int64 // in Unix milliseconds; 0 if it never has
+	// Before has the rules that it had when each other destination was added, if they have changed since.
+	Before map[string]string
+}
+
+// addedWithin is how much later than the time of a registration a batch that precedes it in the log may be.
+const addedWithin = 2 * time.Second
+
+// importNotes moves the notes into the state.
+func (e *Egress) importNotes(ctx context.Context, targets map[string]*target) error {
+	for _, change := range e.notedChanges(ctx, targets) {
+		if err := e.commitOnce(ctx, &fsm.Configure{Past: []fsm.Change{change}}); err != nil {
+			return err
+		}
+	}
+	// The removed destinations come first, because a name that takes over from one must stay without an entry.
+	for _, isConfigured := range []bool{false, true} {
+		r := e.readRegistry()
+		formerNames := r.findRenames(targets)
+		for _, name := range slices.Sorted(maps.Keys(r)) {
+			note := e.options.Notes[name]
+			if note.IsZero() || !r[name].Entry.IsZero() || formerNames[name] != "" || (targets[name] != nil) != isConfigured {
+				continue
+			}
+			to := fsm.Configured{Name: name, URL: r[name].URL, Entry: note.Entry, TenantChanged: note.TenantChanged}
+			if err := e.commitOnce(ctx, &fsm.Configure{Destinations: []fsm.Configured{to}}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// readChanges returns the changes of the state or, at feature level 9, those that the notes describe.
+func (e *Egress) readChanges(ctx context.Context, targets map[string]*target) []fsm.Change {
+	if e.options.State.FeatureLevel() >= fsm.Level10 {
+		return e.options.State.Changes()
+	}
+	changes := e.notedChanges(ctx, targets)
+	if len(changes) == 0 {
+		return nil
+	}
+	later := changes[len(changes)-1].Index + 1
+	for _, name := range slices.Sorted(maps.Keys(targets)) {
+		if before := e.options.Notes[name].Entry; before.Rules != "" {
+			changes = append(changes, fsm.Change{Index: later, Destination: name, Before: before, After: targets[name].entry})
+		}
+	}
+	return changes
+}
+
+// notedChanges returns the former rules of the notes, and the additions of destinations while their owners had a backlog,
+// in the order of the log.
+func (e *Egress) notedChanges(ctx context.Context, targets map[string]*target) (list []fsm.Change) {
+	r := e.readRegistry()
+	for _, name := range slices.Sorted(maps.Keys(r)) {
+		note, t := e.options.Notes[name], targets[name]
+		if t == nil || !r[name].Entry.IsZero() || note.Rules == "" || len(note.Before) == 0 && note.Rules == t.entry.Rules {
+			continue
+		}
+		for _, taker := range slices.Sorted(maps.Keys(targets)) {
+			if taker == name || r[taker] == nil {
+				continue
+			}
+			index := e.findAddition(ctx, r[name], r[taker])
+			if index == 0 {
+				continue
+			}
+			list = append(list, fsm.Change{Index: index, Destination: taker, After: targets[taker].entry})
+			if rules, hasChanged := note.Before[taker]; hasChanged {
+				before := note.Entry
+				before.Rules = rules
+				list = append(list, fsm.Change{Index: index + 1, Destination: name, Before: before, After: note.Entry})
+			}
+		}
+	}
+	slices.SortStableFunc(list, func(a, b fsm.Change) int { return cmp.Compare(a.Index, b.Index) })
+	return list
+}
+
+// findAddition returns the index from which added certainly gets all batches. It returns 0 if the backlog of owner has
+// none from before.
+func (e *Egress) findAddition(ctx context.Context, owner, added *fsm.Destination) (index uint64) {
+	key := [2]string{owner.Name, added.Name}
+	e.mu.Lock()
+	index, isKnown := e.additions[key]
+	e.mu.Unlock()
+	if isKnown || added.Added <= owner.Added {
+		return index
+	}
+	_, lowest := backlog.Lowest(owner)
+	for b, err := range e.log.Read(ctx, backlog.Lane{}, lowest, e.options.State.Applied()) {
+		if err != nil {
+			return index
+		}
+		if !b.IsInBacklogs() {
+			continue
+		}
+		if b.Time >= added.Added+addedWithin.Milliseconds() {
+			break
+		}
+		index = b.Index + 1
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.additions[key] = index
+	return index
+}
