@@ -3,7 +3,6 @@ package upgrade
 import (
 	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -192,13 +191,13 @@ func TestRecordedTenantsOfAReleaseShowOnlyRealChanges(t *testing.T) {
 	var changed []string
 	for line := range strings.Lines(n.Must("wal", "dump", "--output", "json")) {
 		var entry struct {
-			Kind    string        `json:"kind"`
-			Command fsm.Configure `json:"command"`
+			Kind   string        `json:"kind"`
+			Detail fsm.Configure `json:"detail"`
 		}
 		if json.Unmarshal([]byte(line), &entry) != nil || entry.Kind != "configure" {
 			continue
 		}
-		for _, d := range entry.Command.Destinations {
+		for _, d := range entry.Detail.Destinations {
 			if d.TenantChanged > 0 {
 				changed = append(changed, d.Name)
 			}
