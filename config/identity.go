@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // Identity has hashes of the settings that decide whose samples a destination's requests become. Each covers the one
@@ -27,7 +28,7 @@ type Identity struct {
 
 // Identities returns the identity of each destination.
 func (c *Config) Identities() []Identity {
-	list, secrets := make([]Identity, len(c.RemoteWrite)), slowHashes{}
+	list := make([]Identity, len(c.RemoteWrite))
 	for i := range c.RemoteWrite {
 		r := &c.RemoteWrite[i]
 		h := &r.HTTP
@@ -40,7 +41,7 @@ func (c *Config) Identities() []Identity {
 			public = append(public, a.CredentialsFile)
 		}
 		if o := h.OAuth2; o != nil {
-			public = slices.Concat(public, []string{"oauth2", o.ClientID, o.TokenURL, fmt.Sprint(o.EndpointParams)}, o.Scopes)
+			public = slices.Concat(public, []string{"oauth2", o.ClientID, RedactURL(o.TokenURL)}, o.Scopes)
 		}
 		if s := r.SigV4; s != nil {
 			public = append(public, "sigv4", s.Region, s.AccessKey, s.Profile, s.RoleARN)
@@ -48,15 +49,25 @@ func (c *Config) Identities() []Identity {
 		if r.AzureAD != nil {
 			public = append(public, yamlOf(r.AzureAD)) // without its secret
 		}
-		list[i].Login = hashOf(quotedLine(append(public, secrets.of(r.URL, c.tokensOf(r)))...))
+		list[i].Login = hashOf(quotedLine(append(public, slowHash(hostOf(r.URL), c.tokensOf(r)...))...))
 	}
 	return list
 }
 
-// tokensOf lists the token of a destination and the headers that may have one.
+func hostOf(address string) string {
+	if parsed, err := url.Parse(address); err == nil {
+		return parsed.Host
+	}
+	return ""
+}
+
+// tokensOf lists the token of a destination, and the headers and parameters that may have one.
 func (c *Config) tokensOf(r *RemoteWrite) (lines []string) {
 	if a := r.HTTP.Authorization; a != nil && a.Credentials != "" {
 		lines = append(lines, quotedLine("token", string(a.Credentials)))
+	}
+	if o := r.HTTP.OAuth2; o != nil && len(o.EndpointParams) > 0 {
+		lines = append(lines, fmt.Sprintf("%q", o.EndpointParams))
 	}
 	for name, values := range headersOf(r) {
 		if !c.isTenantHeader(r, name) {
@@ -74,24 +85,21 @@ func (c *Config) tokensOf(r *RemoteWrite) (lines []string) {
 	return lines
 }
 
-// slowHashes remembers hashes of secrets, because the destinations of one storage usually share them.
-type slowHashes map[string]string
+// slowHashes has the results of slowHash by a fast hash of its arguments, so that a reload computes only new ones.
+var slowHashes sync.Map
 
-// of returns a hash that is too expensive to try many guesses against, and too short to confirm one among billions.
-func (known slowHashes) of(address string, secrets []string) string {
-	const rounds, bytes = 200_000, 4
+// slowHash returns a hash of secrets that is expensive to try guesses against, and too short to confirm one among billions.
+func slowHash(salt string, secrets ...string) string {
+	const rounds, bytes = 20_000, 4
 	if len(secrets) == 0 {
 		return ""
 	}
-	salt, text := "highlander login", quotedLine(secrets...)
-	if parsed, err := url.Parse(address); err == nil {
-		salt += " " + parsed.Host
-	}
-	if known[salt+text] == "" {
-		key, _ := pbkdf2.Key(sha256.New, text, []byte(salt), rounds, bytes) // only a length out of range fails
-		known[salt+text] = hex.EncodeToString(key)
-	}
-	return known[salt+text]
+	text := quotedLine(secrets...)
+	compute, _ := slowHashes.LoadOrStore(hashOf(salt+text), sync.OnceValue(func() string {
+		key, _ := pbkdf2.Key(sha256.New, text, []byte("highlander login "+salt), rounds, bytes) // only a wrong length fails
+		return hex.EncodeToString(key)
+	}))
+	return compute.(func() string)() //nolint:forcetypeassert // the map has no other values
 }
 
 // headersOf returns the headers whose values are in the configuration, except for secrets.
@@ -132,7 +140,10 @@ func (c *Config) tenantHash(r *RemoteWrite) string {
 func (c *Config) accountHash(r *RemoteWrite) string {
 	parts := []string{c.tenantHash(r)}
 	if address, err := url.Parse(r.URL); err == nil {
-		parts = append(parts, address.User.Username(), address.RequestURI())
+		parts = append(parts, address.EscapedPath())
+		if user := address.User.Username(); user != "" || address.RawQuery != "" { // either may have a token
+			parts = append(parts, slowHash(address.Path, user, address.RawQuery))
+		}
 	}
 	if r.HTTP.BasicAuth != nil {
 		parts = append(parts, r.HTTP.BasicAuth.Username)
@@ -140,18 +151,14 @@ func (c *Config) accountHash(r *RemoteWrite) string {
 	return hashOf(quotedLine(parts...))
 }
 
-// LoginHashOf1130 returns the hash by which the file rules.json of release 1.13.0 names a login. It is "" for a flag.
-func (c *Config) LoginHashOf1130(r *RemoteWrite) string {
-	if r.Positional {
-		return ""
+// AccountHashOf1130 returns the hash by which the file rules.json of release 1.13.0 names an account.
+func (c *Config) AccountHashOf1130(r *RemoteWrite) string {
+	parts := []string{c.tenantHash(r)}
+	if address, err := url.Parse(r.URL); err == nil {
+		parts = append(parts, address.User.Username(), address.RequestURI())
 	}
-	h := &r.HTTP
-	parts := []string{
-		c.accountHash(r), fmt.Sprint(r.Headers, h.HTTPHeaders, h.Authorization), h.TLSConfig.Cert, h.TLSConfig.CertFile,
-		yamlOf(h.OAuth2), yamlOf(r.SigV4), yamlOf(r.AzureAD),
-	}
-	if h.BasicAuth != nil && h.BasicAuth.UsernameFile != "" {
-		parts = append(parts, h.BasicAuth.UsernameFile)
+	if r.HTTP.BasicAuth != nil {
+		parts = append(parts, r.HTTP.BasicAuth.Username)
 	}
 	return hashOf(quotedLine(parts...))
 }

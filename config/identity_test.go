@@ -29,6 +29,7 @@ func TestWhatChangesTheIdentityOfADestination(t *testing.T) {
 		"host":            {url + user, "url: 'http://proxy/push', " + user, ""},
 		"path":            {url + user, "url: 'http://lts/other', " + user, "account"},
 		"user":            {url + user, url + "basic_auth: {username: b, password: p}", "account"},
+		"query":           {"url: 'http://lts/push?db=a'", "url: 'http://lts/push?db=b'", "account"},
 		"password":        {url + user, url + "basic_auth: {username: a, password: q}", ""},
 		"password in URL": {"url: 'http://a:p@lts/push'", "url: 'http://a:q@lts/push'", ""},
 		"token":           {url + "bearer_token: a", url + "bearer_token: b", "login"},
@@ -55,6 +56,6 @@ func TestWhatChangesTheIdentityOfADestination(t *testing.T) {
 
 // After an upgrade, other hashes would look like another account.
 func TestIdentityIsPartOfTheFormat(t *testing.T) {
-	got := identityOf(t, "url: 'http://lts/push', headers: {X-Scope-OrgID: a, X-Key: k}, bearer_token: t")
-	expect.Equal(t, "identity", got, config.Identity{Tenant: "6d870e29a1a32d43", Account: "ebd7001b204d6e8d", Login: "d56c4d382af332c2"})
+	got := identityOf(t, "url: 'http://lts/push?p=s', headers: {X-Scope-OrgID: a, X-Key: k}, bearer_token: t")
+	expect.Equal(t, "identity", got, config.Identity{Tenant: "6d870e29a1a32d43", Account: "084e2b3463c4be0b", Login: "45d6aee4031baecc"})
 }

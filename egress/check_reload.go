@@ -38,7 +38,7 @@ func (e *Egress) checkReload(next map[string]*target) error {
 	}
 	c := r.compare(next, func(*fsm.Destination) bool { return false })
 	if level := e.options.State.FeatureLevel(); level < fsm.Level10 {
-		if what := e.describeRecord(c, r); what != "" {
+		if what := e.describeRecord(ctx, c, r); what != "" {
 			return fmt.Errorf("%s %s", what, needsLevel10)
 		}
 	}
@@ -51,7 +51,7 @@ func (e *Egress) checkReload(next map[string]*target) error {
 }
 
 // describeRecord returns a part of c that is safe only if the state records it, or "".
-func (e *Egress) describeRecord(c *fsm.Configure, r registry) string {
+func (e *Egress) describeRecord(ctx context.Context, c *fsm.Configure, r registry) string {
 	changes := r.changesOf(c)
 	for i := range c.Destinations {
 		to := &c.Destinations[i]
@@ -59,13 +59,24 @@ func (e *Egress) describeRecord(c *fsm.Configure, r registry) string {
 		case to.FormerName != "":
 			return "renaming " + humanize.Name(to.FormerName)
 		case d == nil:
-		case moved.Find(changes, d.Name, d.Entry.Account) != nil:
+		case moved.Find(append(e.additionsAfter(ctx, d, r), changes...), d.Name, d.Entry.Account) != nil:
 			return "moving series from " + humanize.Name(d.Name) + " to another destination"
 		case d.Entry.Tenant != to.Tenant && e.options.State.Verification(d.Name).Last.Time != 0:
 			return "changing the tenant of " + humanize.Name(d.Name) + ", which has been verified,"
 		}
 	}
 	return ""
+}
+
+// additionsAfter returns the additions of destinations that the backlog of owner precedes. Level 9 has only their times.
+func (e *Egress) additionsAfter(ctx context.Context, owner *fsm.Destination, r registry) (list []fsm.Change) {
+	_, lowest := backlog.Lowest(owner)
+	for _, added := range r {
+		if index := e.findAddition(ctx, owner, added); index > lowest+1 {
+			list = append(list, fsm.Change{Index: index, Destination: added.Name, After: added.Entry})
+		}
+	}
+	return list
 }
 
 func (e *Egress) checkLostMove(ctx context.Context, lost movedBacklog) (refusal error) {

@@ -58,7 +58,7 @@ func (r registry) compare(targets map[string]*target, isHeldBack func(*fsm.Desti
 }
 
 // findRenames returns the removed destinations that continue under a new name, by that name. They must have the same URL,
-// login and rules. Where less is known, as of a flag, the new name must be the only one with that URL.
+// login and rules. For a flag's destination, it is enough that only one new name has its URL.
 func (r registry) findRenames(targets map[string]*target) map[string]string {
 	formerNames := map[string]string{}
 	var removed []*fsm.Destination
@@ -78,8 +78,7 @@ func (r registry) findRenames(targets map[string]*target) map[string]string {
 		for _, name := range heirs {
 			entry := targets[name].entry
 			isSameLogin := entry.Login == old.Entry.Login
-			isEnough := len(heirs) == 1 && (isOfFlag(old) || isSameLogin && old.Entry.Rules == "")
-			if formerNames[name] == "" && (isEnough || isSameLogin && entry.Rules == old.Entry.Rules) {
+			if formerNames[name] == "" && (isSameLogin && entry.Rules == old.Entry.Rules || isOfFlag(old) && len(heirs) == 1) {
 				formerNames[name] = old.Name
 				break
 			}

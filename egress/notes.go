@@ -30,19 +30,16 @@ func (e *Egress) importNotes(ctx context.Context, targets map[string]*target) er
 			return err
 		}
 	}
-	// The removed destinations come first, because a name that takes over from one must stay without an entry.
-	for _, isConfigured := range []bool{false, true} {
-		r := e.readRegistry()
-		formerNames := r.findRenames(targets)
-		for _, name := range slices.Sorted(maps.Keys(r)) {
-			note := e.options.Notes[name]
-			if note.IsZero() || !r[name].Entry.IsZero() || formerNames[name] != "" || (targets[name] != nil) != isConfigured {
-				continue
-			}
-			to := fsm.Configured{Name: name, URL: r[name].URL, Entry: note.Entry, TenantChanged: note.TenantChanged}
-			if err := e.commitOnce(ctx, &fsm.Configure{Destinations: []fsm.Configured{to}}); err != nil {
-				return err
-			}
+	r := e.readRegistry()
+	formerNames := r.findRenames(targets) // a name that takes over from another must stay without an entry
+	for _, name := range slices.Sorted(maps.Keys(r)) {
+		note := e.options.Notes[name]
+		if note.IsZero() || !r[name].Entry.IsZero() || formerNames[name] != "" {
+			continue
+		}
+		to := fsm.Configured{Name: name, URL: r[name].URL, Entry: note.Entry, TenantChanged: note.TenantChanged}
+		if err := e.commitOnce(ctx, &fsm.Configure{Destinations: []fsm.Configured{to}}); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -177,5 +177,11 @@ func TestLevel9RefusesAReloadThatNeedsARecord(t *testing.T) {
 	shop := teamEntry("shop", url, "keep", "shop")
 	expect.Error(t, reload(teamEntry("rest", url, "drop", "db|shop")+shop), nil, "moving series from rest to another destination needs feature level 10")
 	expect.Error(t, reload(strings.Replace(rest, "name: rest", "name: shared", 1)), nil, "renaming rest needs feature level 10")
-	expect.NoError(t, reload(teamEntry("rest", url, "drop", "db|noisy")))
+	expect.NoError(t, reload(teamEntry("rest", url, "drop", "db|noisy")), reload(rest))
+
+	n.admin(http.MethodPost, "/v1/destination", map[string]string{"op": "pause", "name": "rest"})
+	n.writeTeams("shop")
+	expect.NoError(t, reload(rest+shop))
+	expect.Error(t, reload(teamEntry("rest", url, "drop", "db|shop")+shop), nil, "moving series from rest")
+	expect.NoError(t, reload(strings.ReplaceAll(rest+shop, "}]}", "}, {action: drop, source_labels: [job], regex: noisy}]}")))
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/highlander-io/highlander/server/datadir"
 )
 
-// readNotes reads what earlier releases have saved about the destinations, by their names.
+// readNotes reads what earlier releases have saved about the configured destinations, by their names.
 func readNotes(c *config.Config, list []egress.Destination, now time.Time, logger *slog.Logger) map[string]egress.Note {
 	rules, err := datadir.ReadRules(c.Storage.Path)
 	if err != nil {
@@ -22,39 +22,33 @@ func readNotes(c *config.Config, list []egress.Destination, now time.Time, logge
 	if err != nil {
 		logger.Warn("cannot read the former tenants of the destinations; this node assumes that none has changed", "err", err)
 	}
-	notes, logins := map[string]egress.Note{}, map[string]string{}
+	notes := map[string]egress.Note{}
 	for _, d := range list {
-		logins[c.LoginHashOf1130(&d.RemoteWrite)] = d.Identity.Login
-		saved, isSaved := tenants[d.Name]
-		if !isSaved {
-			continue
+		note := egress.Note{Entry: d.Entry(), Before: map[string]string{}}
+		tenant, hasTenant := tenants[d.Name]
+		note.TenantChanged = tenant.ChangedAt
+		if hasTenant && tenant.Hash != note.Tenant {
+			note.TenantChanged = now.UnixMilli()
 		}
-		if saved.Hash != d.Identity.Tenant {
-			saved.ChangedAt = now.UnixMilli()
-		}
-		notes[d.Name] = egress.Note{Entry: d.Entry(), TenantChanged: saved.ChangedAt}
-	}
-	for name, saved := range rules {
-		note := notes[name]
-		note.Account = saved.Account
-		note.IsFlag = saved.Login == ""
-		if saved.Account != "" { // otherwise it had been removed
+		saved, hasRules := rules[d.Name]
+		if hasRules {
 			note.Rules = readRules(saved.Current)
+			if saved.Account != c.AccountHashOf1130(&d.RemoteWrite) {
+				note.Account = formerAccount
+			}
 		}
-		if note.Login = logins[saved.Login]; note.Login == "" {
-			note.Login = unknownLogin
-		}
-		note.Before = map[string]string{}
 		for other, before := range saved.Before {
 			note.Before[other] = readRules(before)
 		}
-		notes[name] = note
+		if hasTenant || hasRules {
+			notes[d.Name] = note
+		}
 	}
 	return notes
 }
 
-// unknownLogin stands for a login that the configuration no longer has.
-const unknownLogin = "unknown"
+// formerAccount stands for an account that the configuration no longer has.
+const formerAccount = "former"
 
 func readRules(saved json.RawMessage) string {
 	if rules := moved.Decode(string(saved)); rules != nil {

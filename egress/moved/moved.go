@@ -66,7 +66,8 @@ func Find(all []fsm.Change, destination, account string) *Moves {
 	slices.Reverse(m.own)
 	slices.Reverse(m.others)
 	for _, taker := range m.others {
-		if slices.ContainsFunc(m.own, func(own change) bool { return own.mayHandOverTo(&taker) }) {
+		isRelated := slices.ContainsFunc(m.own, func(own change) bool { return own.mayHandOverTo(&taker) })
+		if isRelated && mayKeepMore(taker.before, taker.after) {
 			m.takeovers = append(m.takeovers, taker)
 		}
 	}
@@ -98,12 +99,16 @@ func (m *Moves) Takers(index uint64) (names []string) {
 // it, and its taker. It returns nil if the series has not moved. keeps applies rules to the series.
 func (m *Moves) Former(index uint64, keeps func(*Rules) bool) (former *Rules, taker string) {
 	has := func(r *Rules) bool { return r != nil && keeps(r) }
+	drops := func(c change) bool { return c.index > index && has(c.before) && !has(c.after) }
+	if !slices.ContainsFunc(m.own, drops) { // most series are those of other teams
+		return nil, ""
+	}
 	for i := range m.takeovers {
 		t := &m.takeovers[i]
 		if t.index <= index || !has(t.after) || has(t.before) {
 			continue
 		}
-		own := slices.IndexFunc(m.own, func(c change) bool { return c.mayHandOverTo(t) && has(c.before) && !has(c.after) })
+		own := slices.IndexFunc(m.own, func(c change) bool { return c.mayHandOverTo(t) && drops(c) })
 		if own >= 0 && slices.ContainsFunc(m.others, func(c change) bool { return c.index >= t.index && has(c.present) }) {
 			return m.own[own].before, t.destination
 		}

@@ -98,6 +98,13 @@ func TestWhichBatchesOfAMovedSeriesAreSent(t *testing.T) {
 	}
 }
 
+// Each taker's rules would otherwise be applied to the backlog of all the others.
+func TestFurtherFiltersTakeNothing(t *testing.T) {
+	const drop = "; drop job orders"
+	files := []file{{"x": "keep team a", "y": "keep team b", "z": ""}, {"x": "keep team a" + drop, "y": "keep team b" + drop, "z": drop}}
+	expect.Equal(t, "moves", moved.Find(changesOf(files), "x", "a"), nil)
+}
+
 func TestRulesSurviveTheState(t *testing.T) {
 	rule := relabel.DefaultRelabelConfig
 	rule.TargetLabel = "env"

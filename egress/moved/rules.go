@@ -45,11 +45,32 @@ func (r *Rules) filters() (list []*relabel.Config) {
 		return nil
 	}
 	for _, c := range r.Configs {
-		if slices.Contains([]relabel.Action{relabel.Keep, relabel.Drop, relabel.KeepEqual, relabel.DropEqual}, c.Action) {
+		if isFilter(c) {
 			list = append(list, c)
 		}
 	}
 	return list
+}
+
+func isFilter(c *relabel.Config) bool {
+	return slices.Contains([]relabel.Action{relabel.Keep, relabel.Drop, relabel.KeepEqual, relabel.DropEqual}, c.Action)
+}
+
+// mayKeepMore reports whether after can keep a series that before drops. It cannot if it only has further filters.
+func mayKeepMore(before, after *Rules) bool {
+	if before == nil || after == nil {
+		return after != nil
+	}
+	rest := before.Configs
+	for _, c := range after.Configs {
+		switch {
+		case len(rest) > 0 && Encode(rest[:1]) == Encode([]*relabel.Config{c}):
+			rest = rest[1:]
+		case !isFilter(c):
+			return len(before.filters()) > 0
+		}
+	}
+	return len(rest) > 0 && len(before.filters()) > 0
 }
 
 // changedLabels returns the labels that are read by the filters which only one of two versions has.

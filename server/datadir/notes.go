@@ -110,10 +110,8 @@ const rulesFile = "rules.json"
 
 // Rules are the write_relabel_configs of a destination.
 type Rules struct {
-	Account string          `json:"account"` // see config.Identity
+	Account string          `json:"account"` // see config.Config.AccountHashOf1130
 	Current json.RawMessage `json:"current"`
-	// Login is config.Config.LoginHashOf1130. It is the only field that stays when the destination is removed.
-	Login string `json:"login,omitempty"`
 	// Before has the rules that it had when each other destination was added, if they have changed since.
 	Before map[string]json.RawMessage `json:"before,omitempty"`
 }

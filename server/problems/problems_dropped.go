@@ -56,10 +56,12 @@ func (c DropCounts) Update(destinations []fsm.Destination, now time.Time) DropCo
 	for _, d := range destinations {
 		totals := map[string]uint64{unheld: d.Unheld}
 		maps.Copy(totals, d.Dropped)
+		_, isKnown := c[dropID{d.Name, unheld}]
+		isRenamed := !isKnown && !d.Entry.IsZero() && now.Sub(time.UnixMilli(d.Added)) > failingAfter
 		for reason, total := range totals {
 			id := dropID{d.Name, reason}
 			count := c[id]
-			if c != nil && total > count.total {
+			if c != nil && !isRenamed && total > count.total {
 				if now.Sub(count.last) >= dropMemory(reason) {
 					count.samples, count.since = 0, now
 				}
