@@ -223,6 +223,27 @@ func TestRepeatedCustomBucketsAreNotOfferedBucketByBucket(t *testing.T) {
 	})
 }
 
+// Prometheus 2 has written le="1", so the storage takes le="1.0" for a new series.
+func TestBucketsWithAnotherSpellingAreNotOfferedOneByOne(t *testing.T) {
+	run(t, "", func(t *testing.T) {
+		c, s := newRig(t, likePrometheus)
+		c.lead(c.egress(to("lts")))
+		var classic, custom []prompb.TimeSeries
+		for _, name := range names("h", 100) {
+			all := floatSample(name+"_bucket", 2, 1)
+			all.Labels = append(all.Labels, prompb.Label{Name: "le", Value: "+Inf"})
+			classic = append(classic, floatSample(name+"_sum", 2, 9), floatSample(name+"_count", 2, 1), all)
+			custom = append(custom, customBuckets(name, 1, 1))
+		}
+		c.writeAs(wire.V2, classic...)
+		c.drained(t, "lts")
+		before := s.requests()
+		c.writeAs(wire.V2, custom...)
+		c.drained(t, "lts")
+		expect.Equal(t, "the batch, 8 probes, and 4 series of 2 histograms", s.requests()-before, 1+8+2*4)
+	})
+}
+
 func TestClassicFormIsSentOnceIfItIsPlannedBeforeTheFirstCustomBuckets(t *testing.T) {
 	run(t, "", func(t *testing.T) {
 		got := contents{}

@@ -4,14 +4,22 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/prometheus/common/model"
+
 	"github.com/highlander-io/highlander/internal/wire"
 )
 
-// ClassicSingles iterates over the request's converted histograms up to a time, each series in order. It yields one
-// probe for each classic series of a histogram. It skips a series once the destination has accepted its converted form,
-// because the receipts then have all that was delivered of the other form.
-func (r *Request) ClassicSingles(upTo int64) iter.Seq[[]*Request] {
-	return func(yield func([]*Request) bool) {
+// Singles has one probe for each classic series of a histogram.
+type Singles struct {
+	Totals  []*Request // _sum, _count and the bucket +Inf
+	Buckets []*Request // the others
+}
+
+// ClassicSingles iterates over the request's converted histograms up to a time, each series in order. It skips a
+// series once the destination has accepted its converted form, because the receipts then have all that was delivered of
+// the other form.
+func (r *Request) ClassicSingles(upTo int64) iter.Seq[Singles] {
+	return func(yield func(Singles) bool) {
 		if !r.HasClassic() {
 			return
 		}
@@ -40,16 +48,20 @@ func (c *Contents) isNewlyConverted(s Series) bool {
 }
 
 // classicSinglesOf divides a probe into one for each series that it is converted to.
-func classicSinglesOf(histogram *Request) (singles []*Request) {
+func classicSinglesOf(histogram *Request) (singles Singles) {
 	p := histogram.Pieces[0]
 	body, samples, err := p.sent(histogram.Protocol, nil)
 	if err != nil {
-		return nil
+		return singles
 	}
 	converted := Piece{Part: wire.Part{Body: body, Counts: wire.Counts{Floats: uint32(samples)}}, Account: p.Account}
 	for c := range histogram.With(converted).Decode() {
 		for _, s := range c.Series {
-			singles = append(singles, c.Single(s, s.Oldest))
+			list := &singles.Buckets
+			if le := valueOf(c.body.Labels(int(s.records[0]), nil), model.BucketLabel); le == "" || le == "+Inf" {
+				list = &singles.Totals
+			}
+			*list = append(*list, c.Single(s, s.Oldest))
 		}
 	}
 	return singles

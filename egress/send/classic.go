@@ -13,8 +13,9 @@ import (
 // before this lane knew of any custom buckets. A storage without an out-of-order window that stores all or nothing now
 // refuses the converted histogram for its _sum. It accepts the next one, after which the classic buckets are too late.
 
-// fruitlessMax is how many histograms in a row may be refused in all their classic series before the others of a
-// planned request are taken for repeats too. After an election, they usually are.
+// fruitlessMax is how many histograms in a row may be refused in _sum, _count and +Inf before the others of a planned
+// request are taken for repeats too. After an election, they usually are. The other buckets show nothing, because the
+// storage may have them with another spelling of le.
 const fruitlessMax = 2
 
 // offerClassicSeries sends each classic series of a converted histogram separately, if verdict v is about to drop that
@@ -33,11 +34,11 @@ func (s *Sender) offerClassicSeries(ctx context.Context, p *part, v verdict.Verd
 			return nil
 		}
 		s.splits.Allow()
-		answers, err := s.sendUntilVerdict(ctx, singles...)
+		answers, err := s.sendUntilVerdict(ctx, slices.Concat(singles.Totals, singles.Buckets)...)
 		if err != nil {
 			return err
 		}
-		if slices.ContainsFunc(answers, func(a client.Answer) bool { return a.Outcome == client.Delivered }) {
+		if slices.ContainsFunc(answers[:len(singles.Totals)], func(a client.Answer) bool { return a.Outcome == client.Delivered }) {
 			p.effort.fruitless.Store(0)
 		} else {
 			p.effort.fruitless.Add(1)
