@@ -56,6 +56,8 @@ var golden = []goldenCase{
 	},
 		"\x01\x20" + "\x01\x03new\x03old\x0ahttp://lts" + "\x01t\x01a\x01l\x04null\x00" + "\x02" + "\x01\x04gone" + "\x01x" +
 			"\x01\x03\x01y" + "\x00\x00\x00\x00\x01" + "\x00\x00\x00\x01r\x00" + "\x01" + "\x0a"},
+	{"site", &fsm.SiteOp{Group: fsm.GroupID{Tenant: "t", Name: "east"}, IsSite: true, Time: 5},
+		"\x01\x21" + "\x01t\x04east" + "\x01" + "\x0a"},
 	{"cursor", &fsm.CursorMove{Destination: "lts", From: 3, To: 9, Entries: 2, Samples: 15, Bytes: 30, Delivered: 5, DeadLetter: 4,
 		Dropped: map[string]uint64{"relabel": 3, "too_old": 2, "full": 1}, Time: 5},
 		"\x01\x05" + "\x03lts\x00" + "\x03\x09" + "\x02\x0f\x1e" + "\x05\x04" + "\x00" + "\x00" + "\x03\x04full\x01\x07relabel\x03\x07too_old\x02" + "\x0a"},

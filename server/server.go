@@ -184,6 +184,7 @@ func (s *Server) buildParts() {
 		TenantChangedAt: s.tenantChangedAt,
 		Node:            s.node, State: s.state, Log: s.log, Storage: s.storage, Gate: s.gate, Ingest: s.ingest, Egress: s.egress,
 		Reloads: s.reloader, Failover: s.failover, Now: s.options.Now, Logger: s.logger,
+		CommitSite: func(ctx context.Context, op *fsm.SiteOp) error { return s.proposer().commit(ctx, op) },
 	})
 	s.leases = &admin.LeaseKeeper{
 		Holders: s.state.Leases, Now: s.options.Now,

@@ -27,8 +27,8 @@ func TestOnlyDeliveryAndRaftUseTheReserve(t *testing.T) {
 			t.Errorf("kind %d uses the reserve: %t", kind, got)
 		}
 	}
-	if kinds != 29 {
-		t.Errorf("%d kinds of entries, want 29: say in DECISIONS.md why a new one cannot use the reserve up", kinds)
+	if kinds != 30 {
+		t.Errorf("%d kinds of entries, want 30: say in DECISIONS.md why a new one cannot use the reserve up", kinds)
 	}
 	for _, own := range []raft.LogType{raft.LogNoop, raft.LogBarrier, raft.LogConfiguration} {
 		if !mayUseReserve(&raft.Log{Type: own}) {

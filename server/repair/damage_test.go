@@ -95,6 +95,7 @@ func newNodeWithEveryKind(t *testing.T) *node {
 	n.apply(&fsm.DestinationAttempts{Destination: "lts", GapAttempts: fsm.GapAttempts{Gap: 1, Count: 2, Reason: "failed"}})
 	n.apply(&fsm.ClusterOp{FeatureLevel: fsm.Level10, Time: 1})
 	n.apply(&fsm.Settled{Group: prod})
+	n.apply(&fsm.SiteOp{Group: edge, IsSite: true})
 	n.apply(&fsm.Configure{Destinations: []fsm.Configured{{Name: "lts", URL: "http://lts", Entry: fsm.Entry{Rules: "null"}}}})
 	n.send(prod, "b", 2)
 	return n
@@ -154,6 +155,15 @@ func TestOnlyTheFirstStartCompletesARepair(t *testing.T) {
 	expect.Equal(t, "added at the first start", fmt.Sprint(expect.Value(repair.Complete(t.Context(), n.options(destinations...)))), "[down]")
 	expect.Equal(t, "headers of a tenant", fmt.Sprint(n.reopen().state.TenantHeaders("team")), "[X-Scope-Orgid Thanos-Tenant]")
 	expect.Equal(t, "added at a later one", len(expect.Value(repair.Complete(t.Context(), n.options("new")))), 0)
+}
+
+func TestRepairKeepsWhichGroupsAreSites(t *testing.T) {
+	n := newNodeWithEveryKind(t)
+	n.apply(&fsm.SiteOp{Group: team})
+	n.store(0)
+	n.damage(n.last() - 1)
+	expect.Value(repair.Run(t.Context(), n.options()))
+	expect.Equal(t, "sites", fmt.Sprint(n.reopen().state.Sites()), "map[{ edge}:true "+fmt.Sprint(team)+":false]")
 }
 
 // After a crash the log does not know where it ended. Only the snapshot tells that there was more.

@@ -40,7 +40,8 @@ type builder struct {
 }
 
 // rebuild writes the new log, which begins with the entry first. It writes the settings and destinations, then every
-// accepted batch of the old log with the cursor moves that pass it, and finally the sources, late batches and gaps.
+// accepted batch of the old log with the cursor moves that pass it, and finally the sources, late batches, sites
+// and gaps.
 func rebuild(
 	ctx context.Context, old *survey, log *wal.WAL, first *raft.Log, now int64, loss datadir.Loss, node string,
 ) (*builder, error) {
@@ -66,6 +67,7 @@ func rebuild(
 	}
 	b.writeSources()
 	b.writeLate()
+	b.writeSites()
 	b.writeGaps(loss, node)
 	b.commit()
 	return b, cmp.Or(err, b.err)
@@ -279,6 +281,16 @@ func (b *builder) writeSources() {
 			b.require(&fsm.SourceOp{Op: fsm.OpPin, Group: old.ID, Source: old.Pinned, Time: b.now})
 		} else if old.Promoted != "" {
 			b.require(&fsm.SourceOp{Op: fsm.OpPromote, Group: old.ID, Source: old.Promoted, Time: b.now})
+		}
+	}
+}
+
+// writeSites restores which groups are sites.
+func (b *builder) writeSites() {
+	sites := b.old.state.Sites()
+	for _, g := range b.state.Groups() {
+		if isSite, isRecorded := sites[g.ID]; isRecorded {
+			b.require(&fsm.SiteOp{Group: g.ID, IsSite: isSite, Time: b.now})
 		}
 	}
 }

@@ -97,7 +97,7 @@ func (r *Reporter) Unattended() *autoverify.Facts { return r.unattendedWith(r.de
 func (r *Reporter) unattendedWith(destinations []api.DestinationStatus) *autoverify.Facts {
 	return &autoverify.Facts{
 		Now: r.deps.Now(), Started: r.started, Config: r.deps.Config(), State: r.deps.State, Destinations: destinations,
-		Sites: r.sites.Load(), TenantChangedAt: r.deps.TenantChangedAt,
+		Sites: r.knownSites(), TenantChangedAt: r.deps.TenantChangedAt,
 	}
 }
 

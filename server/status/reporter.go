@@ -54,6 +54,7 @@ type Deps struct {
 	Ingest          *ingest.Handler
 	Egress          *egress.Egress
 	Reloads         Reloads
+	CommitSite      func(context.Context, *fsm.SiteOp) error
 	Now             func() time.Time
 	Logger          *slog.Logger
 }
@@ -89,8 +90,7 @@ type Reporter struct {
 	view     periodic.Latest[leaderView]
 	own      periodic.Latest[problems.NodeReport] // report of this node for the other nodes
 	hashed   periodic.Latest[hashedConfig]
-	sites    periodic.Latest[map[fsm.GroupID]bool]
-	saved    periodic.Latest[map[fsm.GroupID]*api.SiteReport] // the reports in this node's file
+	saved    periodic.Latest[map[fsm.GroupID]*api.SiteReport] // the sites in this node's file, with their reports
 }
 
 // NewReporter returns a reporter. It knows no problems until a Finder runs.
@@ -240,7 +240,7 @@ func (r *Reporter) groupStatus(groups []fsm.Group, tables []ingest.FillStatus) [
 		fills[f.Group] = f
 	}
 	rates, view := r.flow.Load().accepted, r.view.Load()
-	historyMax := historyShown(groups)
+	historyMax, sites := historyShown(groups), r.knownSites()
 	for i, group := range groups {
 		history := group.History[max(0, len(group.History)-historyMax):]
 		missed := view.missed[group.ID].with(new(fills[group.ID]))
@@ -257,7 +257,7 @@ func (r *Reporter) groupStatus(groups []fsm.Group, tables []ingest.FillStatus) [
 			AcceptedPerSecond: rates[group.ID],
 			Site:              view.groups[group.ID].Site, Silent: view.groups[group.ID].Silent,
 		}
-		list[i].Site = observedPart(&list[i]).isSite(r.sites.Load()[group.ID])
+		list[i].Site = observedPart(&list[i]).isSite(sites)
 		list[i].SetReport(cmp.Or(r.deps.Ingest.SiteReport(group.ID), view.groups[group.ID].Report, r.saved.Load()[group.ID]))
 		describeStandbys(&list[i], &groups[i], new(fills[group.ID]))
 		for _, lack := range fills[group.ID].Lacks {

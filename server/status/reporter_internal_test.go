@@ -27,7 +27,7 @@ func TestAdminWeightIsNewerThanTheLeadersView(t *testing.T) {
 }
 
 func TestMissedScrapesAddUpAcrossLeaders(t *testing.T) {
-	r := Reporter{deps: Deps{Ingest: new(ingest.Handler), Now: time.Now}}
+	r := Reporter{deps: Deps{State: fsm.New(fsm.Options{}), Ingest: new(ingest.Handler), Now: time.Now}}
 	id := fsm.GroupID{Name: "prod"}
 	r.view.Store(newView([]observedGroup{{Name: "prod", MissedScrapes: 40}}, nil, nil))
 	for _, step := range []struct{ ofTable, want uint64 }{{0, 40}, {3, 43}, {3, 43}, {5, 45}, {1, 46}} { // the last table is new
@@ -75,7 +75,7 @@ func TestNewLeaderDoesNotDateAStandbyBackToWhenItWasCurrent(t *testing.T) {
 // 10,000 groups with 64 switchovers each would take 200 MB, and clients read at most 64 MiB.
 func TestStatusOfManyAgedGroupsFitsIntoAResponse(t *testing.T) {
 	expect.Slow(t)
-	r := Reporter{deps: Deps{Ingest: new(ingest.Handler), Now: time.Now}}
+	r := Reporter{deps: Deps{State: fsm.New(fsm.Options{}), Ingest: new(ingest.Handler), Now: time.Now}}
 	history := make([]fsm.PastSwitchover, fsm.HistoryMax)
 	for i := range history {
 		history[i] = fsm.PastSwitchover{At: 1e12, Epoch: uint64(i + 1), From: "prometheus-0", To: "prometheus-1", Boundary: 1e12}

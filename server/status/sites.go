@@ -17,8 +17,8 @@ import (
 )
 
 // A site is a group whose current source is another highlander. Only the leader sees that, in the User-Agent of the
-// site's requests, and a silent site sends none. So every node copies the fact from the leader's view, and keeps it in
-// its data directory. server/DECISIONS.md explains why it is not in the replicated state.
+// site's requests, and a silent site sends none. So the leader records the fact in the replicated state. For a group
+// without a record, as below fsm.Level10, a node relies on its file and on the leader's view.
 
 const (
 	siteSender   = "highlander"
@@ -27,27 +27,57 @@ const (
 	reportsInterval = 20 * time.Second
 )
 
-// isSite decides by the current source's last request if one is known, and otherwise by what the leader or this node
-// remembers. None is known if no request has arrived since all nodes were restarted.
-func (g observedGroup) isSite(isRemembered bool) bool {
+// isSite decides by the current source's last request if one is known, then by known, and last by the leader's view.
+// No request is known if none has arrived since all nodes were restarted.
+func (g observedGroup) isSite(known map[fsm.GroupID]bool) bool {
 	for i := range g.Sources {
 		if s := &g.Sources[i]; s.Name == g.Current && s.Sender != "" {
 			return s.Sender == siteSender
 		}
 	}
-	return g.Site || isRemembered
+	if isSite, isKnown := known[fsm.GroupID{Tenant: g.Tenant, Name: g.Name}]; isKnown {
+		return isSite
+	}
+	return g.Site
+}
+
+// knownSites returns the records of the state, and the sites in this node's file that have no record.
+func (r *Reporter) knownSites() map[fsm.GroupID]bool {
+	known := r.deps.State.Sites()
+	for id := range r.saved.Load() {
+		if _, isRecorded := known[id]; !isRecorded {
+			known[id] = true
+		}
+	}
+	return known
 }
 
 // updateSites returns the sites, given the known ones and the leader's view. A group that the view omits stays a site
 // while it exists, because the view may be incomplete or not have arrived yet.
 func updateSites(known map[fsm.GroupID]bool, view map[fsm.GroupID]observedGroup, exists func(fsm.GroupID) bool) map[fsm.GroupID]bool {
-	sites := map[fsm.GroupID]bool{}
-	maps.Copy(sites, known)
+	sites := maps.Clone(known)
 	for id, v := range view {
-		sites[id] = v.isSite(known[id])
+		sites[id] = v.isSite(known)
 	}
 	maps.DeleteFunc(sites, func(id fsm.GroupID, isSite bool) bool { return !isSite || !exists(id) })
 	return sites
+}
+
+// recordSites commits each difference between sites and the state. It stops at the first failure.
+func (r *Reporter) recordSites(ctx context.Context, sites map[fsm.GroupID]bool) error {
+	recorded := r.deps.State.Sites()
+	either := maps.Clone(recorded)
+	maps.Copy(either, sites)
+	for id := range either {
+		if sites[id] == recorded[id] {
+			continue
+		}
+		op := &fsm.SiteOp{Group: id, IsSite: sites[id], Time: r.deps.Now().UnixMilli()}
+		if err := r.deps.CommitSite(ctx, op); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (r *Reporter) readSites() {
@@ -55,11 +85,10 @@ func (r *Reporter) readSites() {
 	if err != nil {
 		r.deps.Logger.Warn("cannot read which groups are sites; this node learns that again from the leader or the sites", "err", err)
 	}
-	sites, reports := map[fsm.GroupID]bool{}, map[fsm.GroupID]*api.SiteReport{}
+	reports := map[fsm.GroupID]*api.SiteReport{}
 	for _, site := range list {
-		sites[site.GroupID], reports[site.GroupID] = true, site.Report
+		reports[site.GroupID] = site.Report
 	}
-	r.sites.Store(sites)
 	r.saved.Store(reports)
 }
 
@@ -69,7 +98,7 @@ func (r *Reporter) isRegular(id fsm.GroupID) bool {
 	return watch.Interval > 0
 }
 
-// rememberSites keeps the list of sites and its file up to date until ctx is done.
+// rememberSites keeps the state's records of sites, and the file with their reports, up to date until ctx is done.
 func (r *Reporter) rememberSites(ctx context.Context) {
 	exists := func(id fsm.GroupID) bool {
 		_, isKnown := r.deps.State.GapWatch(id) // unlike State.Group, it does not copy the group
@@ -81,9 +110,11 @@ func (r *Reporter) rememberSites(ctx context.Context) {
 		if r.deps.Node.Ready() != nil { // the state may not have all groups yet
 			continue
 		}
-		known := r.sites.Load()
 		view, saved := r.view.Load().groups, r.saved.Load()
-		sites, reports := updateSites(known, view, exists), map[fsm.GroupID]*api.SiteReport{}
+		sites, reports := updateSites(r.knownSites(), view, exists), map[fsm.GroupID]*api.SiteReport{}
+		if r.deps.Node.IsLeader() && r.deps.State.FeatureLevel() >= fsm.Level10 {
+			_ = r.recordSites(ctx, sites) // the next tick tries again
+		}
 		for id := range sites {
 			reports[id] = cmp.Or(view[id].Report, saved[id])
 		}
@@ -91,10 +122,9 @@ func (r *Reporter) rememberSites(ctx context.Context) {
 		isSaved := func(a, b *api.SiteReport) bool {
 			return a == b || a != nil && b != nil && (a.At.Equal(b.At) || isRecent && slices.Equal(a.Problems, b.Problems))
 		}
-		if failed == nil && maps.Equal(sites, known) && maps.EqualFunc(reports, saved, isSaved) {
+		if failed == nil && maps.EqualFunc(reports, saved, isSaved) {
 			continue
 		}
-		r.sites.Store(sites)
 		r.saved.Store(reports)
 		savedAt = time.Now()
 		list := []datadir.Site{}
