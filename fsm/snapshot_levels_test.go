@@ -78,7 +78,11 @@ func TestGoldenSnapshotOfLevel4(t *testing.T) {
 // checkGoldenSnapshot compares the golden snapshot of a level with that of a machine, and with its own after a restore.
 func checkGoldenSnapshot(t *testing.T, level byte, built *machine) {
 	t.Helper()
-	want := expect.Value(os.ReadFile(fmt.Sprintf("testdata/v%d.snapshot", level)))
+	file := fmt.Sprintf("testdata/v%d.snapshot", level)
+	if *writeGolden && uint64(level) == fsm.FeatureLevel {
+		expect.NoError(t, os.WriteFile(file, snapshotBytes(t, built.FSM), 0o644))
+	}
+	want := expect.Value(os.ReadFile(file))
 	version := level
 	if level >= fsm.Level6 { // level 6 adds no field, and has no version of its own
 		version--

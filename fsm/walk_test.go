@@ -23,7 +23,8 @@ type walker struct {
 }
 
 func newWalker(seed uint64, f *fsm.FSM) *walker {
-	return &walker{Rand: rand.New(rand.NewPCG(seed, 1)), f: f, clock: 1_700_000_000_000, level: 1 + seed%2}
+	levels := [...]uint64{fsm.Level2, 1, fsm.Level10}
+	return &walker{Rand: rand.New(rand.NewPCG(seed, 1)), f: f, clock: 1_700_000_000_000, level: levels[seed%3]}
 }
 
 func pick[T any](w *walker, list ...T) T { return list[w.IntN(len(list))] }
@@ -43,6 +44,9 @@ func (w *walker) command() any {
 	w.clock += int64(w.IntN(3000)) - 200
 	if w.level >= fsm.Level2 && w.maybe(20) {
 		return w.commandOfReplays()
+	}
+	if w.level >= fsm.Level10 && w.maybe(12) {
+		return w.commandOfLevel10()
 	}
 	switch n := w.IntN(100); {
 	case n < 45:
@@ -67,6 +71,30 @@ func (w *walker) command() any {
 		return w.counters()
 	}
 	return &fsm.ClusterOp{FeatureLevel: w.count(1), Time: w.clock}
+}
+
+func (w *walker) commandOfLevel10() any {
+	switch {
+	case w.f.FeatureLevel() < fsm.Level10 && w.maybe(30):
+		return &fsm.ClusterOp{FeatureLevel: fsm.Level10, Time: w.clock}
+	case w.maybe(30):
+		return &fsm.SiteOp{Group: w.group(), IsSite: w.maybe(70), Time: w.clock}
+	}
+	names := pick(w, [2]string{"lts", "two"}, [2]string{"two", "lts"})
+	entry := func() fsm.Entry {
+		return fsm.Entry{Tenant: pick(w, "t", "u"), Account: pick(w, "a", "b"), Rules: pick(w, "", "r", "s"), IsFlag: w.maybe(10)}
+	}
+	c := &fsm.Configure{GiveUp: pick(w, "", "", names[0]), Time: w.clock}
+	if w.maybe(80) {
+		c.Destinations = []fsm.Configured{{Name: names[0], FormerName: pick(w, "", "", names[1]), URL: pick(w, "u", "v"), Entry: entry()}}
+	}
+	if w.maybe(20) {
+		c.Unconfigured = names[1:]
+	}
+	if w.maybe(20) {
+		c.Past = []fsm.Change{{Index: w.count(w.index + 9), Destination: names[0], Before: entry(), After: entry()}}
+	}
+	return c
 }
 
 func (w *walker) batch() *fsm.Batch {
@@ -211,6 +239,17 @@ type historyChecker struct {
 	retainedFrom uint64
 }
 
+// followRenames gives the cursors of a renamed destination to its new name.
+func (x *historyChecker) followRenames(c *fsm.Configure) {
+	for _, d := range c.Destinations {
+		for _, tenant := range []string{"/", "/t"} {
+			if cursor, exists := x.cursors[d.FormerName+tenant]; exists {
+				x.cursors[d.Name+tenant] = cursor
+			}
+		}
+	}
+}
+
 func (x *historyChecker) check(t *testing.T, f *fsm.FSM, index uint64, response any) {
 	t.Helper()
 	if v, ok := response.(fsm.Verdict); ok && v != fsm.Accepted {
@@ -245,11 +284,11 @@ func (x *historyChecker) check(t *testing.T, f *fsm.FSM, index uint64, response 
 // FSM-1 to FSM-6: the counters balance after every command, and a state that goes through a snapshot after every one of them is the same as
 // one that never does, answers included.
 func TestRandomCommands(t *testing.T) {
-	walks, steps := 24, 400
+	walks, steps := 36, 400
 	if testing.Short() {
-		walks = 8
+		walks = 12
 	}
-	accepted, applied, replayed := 0, 0, 0
+	accepted, applied, replayed, configured := 0, 0, 0, 0
 	for seed := range walks {
 		straight, restarted := fsm.New(fsm.Options{}), fsm.New(fsm.Options{})
 		w := newWalker(uint64(seed), straight)
@@ -276,6 +315,10 @@ func TestRandomCommands(t *testing.T) {
 				}
 			}
 			checkState(t, straight)
+			if c, ok := command.(*fsm.Configure); ok && want == nil {
+				configured++
+				seen.followRenames(c)
+			}
 			seen.check(t, straight, w.index, want)
 			before := snapshotBytes(t, straight)
 			restarted = restored(t, snapshotBytes(t, restarted))
@@ -286,6 +329,9 @@ func TestRandomCommands(t *testing.T) {
 				t.Fatalf("FSM-1: seed %d, entry %d: floor %d, after snapshots %d", seed, w.index, straight.Floor(), restarted.Floor())
 			}
 		}
+	}
+	if configured < walks {
+		t.Fatalf("the destinations were recorded only %d times", configured)
 	}
 	if replayed < walks/2 {
 		t.Fatalf("the cursors of replays moved only %d times", replayed)
