@@ -2,7 +2,7 @@
 // lane that the FSM knows. A delivery works in sessions, and each begins at the committed cursor.
 //
 // A lane is a cursor with a purpose: the common one, a tenant's, a group's, a replay, an overtaken part, or the late
-// batches. backlog.Lane says which batches it carries, where it ends and who waits for it. A lane keeps only its cursor,
+// batches. fsm.Lane says which batches it carries, and backlog.Lane who waits for it. A lane keeps only its cursor,
 // its pauses and whether it fails at present. What the storage has shown is in the destination's one memory, and all lanes
 // pass its one gate.
 //

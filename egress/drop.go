@@ -49,8 +49,8 @@ func (e *Egress) DropOldest(ctx context.Context, name string, bytes uint64) erro
 	}
 	dest = dest.WithoutReplay()
 	_, lowest := backlog.Lowest(&dest)
-	debts := backlog.NewDebts(&dest)
-	isOwed := func(b *backlog.Batch) bool { return len(debts.LanesOwing(b)) > 0 }
+	debts := dest.Debts()
+	isOwed := func(b *backlog.Batch) bool { return len(debts.LanesOwing(b.Group, b.Index, b.Late)) > 0 }
 	to, err := e.log.EndOfBytes(ctx, lowest, e.options.State.Applied(), bytes, isOwed)
 	if err != nil {
 		return err

@@ -27,9 +27,9 @@ func newRefusedCrowd(t *testing.T) *scene {
 func (s *scene) expectWaiting(t *testing.T, scrapes uint64) {
 	t.Helper()
 	d := s.destination("lts")
-	for tenant, own := range d.Tenants {
+	for lane, own := range d.Tenants {
 		if n := own.Backlog.Entries; n+1 < scrapes || n > scrapes+1 {
-			t.Errorf("%d scrapes of %s wait, want about %d", n, tenant, scrapes)
+			t.Errorf("%d scrapes of %s wait, want about %d", n, lane.Group.Tenant, scrapes)
 		}
 	}
 	expect.Equal(t, "cursors", len(d.Tenants), 50)
@@ -55,7 +55,7 @@ func TestOldestSamplesOfAllTenantsAreDroppedFirst(t *testing.T) {
 	run(t, "up to a limit", func(t *testing.T) {
 		s := newRefusedCrowd(t)
 		before := s.destination("lts")
-		lowest, _, _ := before.LowestCursor()
+		lowest, _ := before.LowestCursor()
 		expect.NoError(t, s.e.MakeRoom(t.Context(), math.MaxUint64, lowest.Cursor))
 		expect.Equal(t, "backlog", s.destination("lts").Backlog, before.Backlog)
 	})

@@ -60,13 +60,13 @@ func (e *Egress) visitMoved(ctx context.Context, m movedBacklog, visit func(b *b
 	dest := m.dest.WithoutReplay()
 	filter := &payload.Filter{Protocol: wire.V2, Relabel: m.rules, Moved: &payload.Moved{}}
 	filter.Moved.Set(m.moves)
-	decoder, debts, decoded := filter.NewDecoder(), backlog.NewDebts(&dest), 0
+	decoder, debts, decoded := filter.NewDecoder(), dest.Debts(), 0
 	_, lowest := backlog.Lowest(&dest)
 	for b, err := range e.log.Read(ctx, backlog.Lane{}, lowest, min(m.moves.End()-1, e.options.State.Applied())) {
 		if err != nil {
 			return err
 		}
-		if !b.IsInBacklogs() || b.Counts.Samples() == 0 || len(debts.LanesOwing(b)) == 0 {
+		if !b.IsInBacklogs() || b.Counts.Samples() == 0 || len(debts.LanesOwing(b.Group, b.Index, b.Late)) == 0 {
 			continue
 		}
 		takers := m.moves.Takers(b.Index)

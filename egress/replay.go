@@ -68,18 +68,18 @@ func (e *Egress) PlanReplay(ctx context.Context, name string, since time.Time) (
 		from, oldestWanted = state.RetainedSince(since), since.UnixMilli()
 	}
 	plan := &ReplayPlan{
-		destination: name, replay: fsm.Replay{To: dest.Cursor, Except: map[string]uint64{}},
+		destination: name, replay: fsm.Replay{To: dest.Cursor, Except: map[fsm.Lane]uint64{}},
 		checkpoints: []checkpoint{{index: from - 1}}, holds: dest.Holds,
 	}
-	for key, lane := range dest.Tenants {
-		plan.replay.Except[key] = lane.Cursor
+	for lane, at := range dest.Tenants {
+		plan.replay.Except[lane] = at.Cursor
 	}
 	if from <= dest.Cursor {
 		for next, err := range e.log.Read(ctx, backlog.CommonLane(name), from-1, dest.Cursor) {
 			if err != nil {
 				return nil, err
 			}
-			if next.IsReplayedBy(&plan.replay, name) {
+			if next.IsInBacklogs() && next.IsReplayedBy(&plan.replay, name) {
 				plan.addBatch(next, oldestWanted)
 			}
 		}

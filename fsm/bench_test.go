@@ -68,7 +68,7 @@ func TestHotPathDoesNotAllocate(t *testing.T) {
 		m.PredictVerdict(fsm.Batch{RequestID: fsm.RequestID{1, 2, 3}, Flags: fsm.FlagWithoutSource})
 		m.Current(id)
 		m.NotAccepted(m.index)
-		m.Cursors("lts", "")
+		m.Position("lts", fsm.Lane{})
 		m.Floor()
 	}); n > 0 {
 		t.Errorf("readers: %v allocations", n)

@@ -215,8 +215,8 @@ func addToCount(counts *map[string]uint64, reason string, n uint64) {
 }
 
 // cloneMap returns a copy of m. The copy is never nil, so that JSON documents show {} and not null.
-func cloneMap[V any](m map[string]V) map[string]V {
-	c := make(map[string]V, len(m))
+func cloneMap[K comparable, V any](m map[K]V) map[K]V {
+	c := make(map[K]V, len(m))
 	maps.Copy(c, m)
 	return c
 }

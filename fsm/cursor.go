@@ -13,12 +13,10 @@ type CursorMove struct {
 	Destination string `json:"destination"`
 	From        uint64 `json:"from"`
 	To          uint64 `json:"to"`
-	// Apart says that the command moves the cursor of Tenant alone, see TenantCursor.
-	Apart  bool   `json:"apart,omitempty"`
-	Tenant string `json:"tenant,omitempty"`
-	// Deferred counts, by tenant, the batches that the destination's cursor passes without their delivery. They stay in the backlog, for
-	// the tenant's own cursor.
-	Deferred map[string]Backlog `json:"deferred,omitempty"`
+	Lane        Lane   `json:"-"` // whose cursor moves
+	// Deferred counts, by isolated lane, the batches that the destination's cursor passes without their delivery. They stay in the backlog, for
+	// that lane's cursor.
+	Deferred map[Lane]Backlog `json:"deferred,omitempty"`
 	// Entries, Samples and Bytes count the accepted batches above From, up to To, that leave the backlog. Deferred batches are not among
 	// them.
 	Entries uint64 `json:"entries,omitempty"`
@@ -32,11 +30,13 @@ type CursorMove struct {
 }
 
 func (c *CursorMove) encodeOrDecode(f *codec) {
-	f.names(&c.Destination, &c.Tenant)
-	f.require(c.Destination != "", "no destination")
-	f.uints(&c.From, &c.To, &c.Entries, &c.Samples, &c.Bytes, &c.Delivered, &c.DeadLetter)
-	f.bool(&c.Apart)
-	codeMapByName(f, &c.Deferred, (*Backlog).encodeOrDecode)
+	f.names(&c.Destination)
+	c.Lane.codeKey(f, func(isApart *bool) {
+		f.require(c.Destination != "", "no destination")
+		f.uints(&c.From, &c.To, &c.Entries, &c.Samples, &c.Bytes, &c.Delivered, &c.DeadLetter)
+		f.bool(isApart)
+	})
+	codeMapByLane(f, &c.Deferred, (*Backlog).encodeOrDecode)
 	f.countsByReason(&c.Dropped)
 	f.ints(&c.Time)
 }
@@ -53,24 +53,23 @@ func (t *TenantCursor) encodeOrDecode(c *codec) {
 	t.Backlog.encodeOrDecode(c)
 }
 
-// CursorOf returns the tenant's own cursor at this destination, or the destination's cursor if the tenant has none.
-func (d *Destination) CursorOf(tenant string) uint64 {
-	if t, apart := d.Tenants[tenant]; apart {
+// CursorOf returns the cursor of a lane, or the main cursor if the lane has none.
+func (d *Destination) CursorOf(l Lane) uint64 {
+	if t, apart := d.Tenants[l]; apart {
 		return t.Cursor
 	}
 	return d.Cursor
 }
 
-// LowestCursor returns the cursor that holds most of the log for this destination, with its backlog. ofTenant says whether it is the own
-// cursor of the returned tenant.
-func (d *Destination) LowestCursor() (lowest TenantCursor, tenant string, ofTenant bool) {
+// LowestCursor returns the cursor that holds most of the log for this destination, with its backlog and its lane.
+func (d *Destination) LowestCursor() (lowest TenantCursor, lane Lane) {
 	lowest = TenantCursor{d.Cursor, d.Backlog}
-	for name, own := range d.Tenants {
-		if own.Cursor < lowest.Cursor || own.Cursor == lowest.Cursor && name < tenant {
-			lowest, tenant, ofTenant = own, name, true
+	for l, own := range d.Tenants {
+		if own.Cursor < lowest.Cursor || own.Cursor == lowest.Cursor && l.Compare(lane) < 0 {
+			lowest, lane = own, l
 		}
 	}
-	return lowest, tenant, ofTenant
+	return lowest, lane
 }
 
 func (c *CursorMove) applyTo(s *state, index uint64) error {
@@ -94,7 +93,7 @@ func (c *CursorMove) applyTo(s *state, index uint64) error {
 		return fmt.Errorf("cursor of %q from %d to %d: %w", c.Destination, c.From, c.To, err)
 	}
 	*d = moved
-	if c.Apart && c.Tenant == ReplayLane {
+	if c.Lane == ReplayLane {
 		s.noteReplayMove(d, c, dropped)
 	}
 	s.holdRefused(d, c)
@@ -102,18 +101,19 @@ func (c *CursorMove) applyTo(s *state, index uint64) error {
 	return nil
 }
 
-// moveCursor moves the cursor of the destination, or of the tenant in the command, to c.To. It takes the passed batches out of the backlog.
+// moveCursor moves the cursor of the destination, or of the lane in the command, to c.To. It takes the passed batches out of the backlog.
 // The destination's cursor may go up to limit.
 func (d *Destination) moveCursor(c *CursorMove, limit uint64, mostLanes int) error {
 	own, _ := d.ownBacklog()
 	cursor := TenantCursor{d.Cursor, own}
-	if c.Apart {
+	isApart := !c.Lane.IsCommon()
+	if isApart {
 		known := false
-		if cursor, known = d.Tenants[c.Tenant]; !known || len(c.Deferred) > 0 {
-			return fmt.Errorf("%w: tenant %q has none", ErrCursor, c.Tenant)
+		if cursor, known = d.Tenants[c.Lane]; !known || len(c.Deferred) > 0 {
+			return fmt.Errorf("%w: tenant %q has none", ErrCursor, c.Lane.StoredKey())
 		}
-		if c.Tenant != LateLane { // a drop moves that one first, as far as the log goes
-			limit = d.limitOfLane(c.Tenant)
+		if c.Lane != LateLane { // a drop moves that one first, as far as the log goes
+			limit = d.EndOf(c.Lane)
 		}
 	}
 	if c.From != cursor.Cursor {
@@ -124,29 +124,29 @@ func (d *Destination) moveCursor(c *CursorMove, limit uint64, mostLanes int) err
 	}
 	passed := Backlog{c.Entries, c.Samples, c.Bytes}
 	left, fits := cursor.Backlog.minus(passed)
-	for name, b := range c.Deferred {
-		t, apart := d.Tenants[name]
+	for lane, b := range c.Deferred {
+		t, apart := d.Tenants[lane]
 		if !apart {
 			t.Cursor = c.From
 		}
 		t.Backlog = t.Backlog.Plus(b)
-		d.Tenants[name] = t
+		d.Tenants[lane] = t
 		rest, enough := left.minus(b)
-		left, fits = rest, fits && enough && b.Entries > 0 && !carriesAllGroups(name)
+		left, fits = rest, fits && enough && b.Entries > 0 && lane.IsIsolated()
 	}
 	switch {
 	case !fits:
 		return fmt.Errorf("%w: the command takes %+v and %+v out of a backlog of %+v", ErrUnbalanced, passed, c.Deferred, cursor.Backlog)
-	case c.Apart && c.To == limit && left != Backlog{}:
+	case isApart && c.To == limit && left != Backlog{}:
 		return fmt.Errorf("%w: %+v is left of the backlog, and no more batches follow", ErrUnbalanced, left)
 	case d.countLanes() > mostLanes:
 		return fmt.Errorf("%w: %d tenants with a cursor of their own", ErrLimit, d.countLanes())
-	case !c.Apart:
+	case !isApart:
 		d.Cursor = c.To
 	case left.Entries == 0: // the tenant has caught up
-		delete(d.Tenants, c.Tenant)
+		delete(d.Tenants, c.Lane)
 	default:
-		d.Tenants[c.Tenant] = TenantCursor{c.To, left}
+		d.Tenants[c.Lane] = TenantCursor{c.To, left}
 	}
 	d.Backlog, _ = d.Backlog.minus(passed)
 	return nil
@@ -205,37 +205,29 @@ func (w *Window) Has(series uint64) bool {
 	return i < len(w.Done) && w.Done[i].From <= series
 }
 
-// WindowProgress records a Window for a destination's cursor or, if Apart is set, for a lane's cursor. It replaces the
+// WindowProgress records a Window for the cursor of a lane. It replaces the
 // windows that it overlaps, and is forgotten when the cursor moves into it. It changes no counter, and needs Level2.
 type WindowProgress struct {
 	Destination string `json:"destination"`
-	Apart       bool   `json:"apart,omitempty"`
-	Lane        string `json:"lane,omitempty"`
+	Lane        Lane   `json:"-"`
 	Window
 	Time int64 `json:"time"`
 }
 
 func (p *WindowProgress) encodeOrDecode(c *codec) {
-	c.names(&p.Destination, &p.Lane)
-	c.bool(&p.Apart)
+	c.names(&p.Destination)
+	p.Lane.codeKey(c, c.bool)
 	c.uints(&p.After, &p.To, &p.Sum)
 	codeList(c, &p.Done, func(r *SeriesRange, c *codec) { c.uints(&r.From, &r.To) })
 	c.require(p.Destination != "" && p.After < p.To && len(p.Done) <= WindowRangesMax, "not a window")
 	c.ints(&p.Time)
 }
 
-// hasCursorOf reports whether p and o belong to the same cursor: the main cursor of one destination or, with Apart, the
-// same separate cursor (Lane).
-func (p *WindowProgress) hasCursorOf(o *WindowProgress) bool {
-	return p.Destination == o.Destination && p.Apart == o.Apart && p.Lane == o.Lane
-}
-
 // isAhead reports whether this record of a partly delivered range of the log, (After, To], is still of use: its cursor
-// exists, and has not moved into the range yet. The cursor is the destination's main one or, if Apart is set, the
-// separate cursor with the key p.Lane.
+// exists, and has not moved into the range yet.
 func (p *WindowProgress) isAhead(s *state) bool {
 	d := s.destinations[p.Destination]
-	if d == nil || !p.Apart {
+	if d == nil || p.Lane.IsCommon() {
 		return d != nil && d.Cursor <= p.After
 	}
 	lane, known := d.Tenants[p.Lane]
@@ -254,7 +246,7 @@ func (p *WindowProgress) applyTo(s *state, index uint64) error {
 	}
 	others := 0
 	s.windows = slices.DeleteFunc(s.windows, func(o WindowProgress) bool {
-		if !p.hasCursorOf(&o) {
+		if p.Destination != o.Destination || p.Lane != o.Lane {
 			return false
 		}
 		others++
@@ -270,13 +262,12 @@ func (s *state) forgetPassedWindows() {
 	s.windows = slices.DeleteFunc(s.windows, func(p WindowProgress) bool { return !p.isAhead(s) })
 }
 
-// Windows returns, in log order, the ranges of the log ahead of a cursor in which some series are already delivered.
-// The cursor is the destination's main one or, if apart is true, the separate cursor with the key lane.
-func (f *FSM) Windows(destination string, apart bool, lane string) (list []Window) {
+// Windows returns, in log order, the ranges of the log ahead of a lane in which some series are already delivered.
+func (f *FSM) Windows(destination string, lane Lane) (list []Window) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	for i := range f.state.windows {
-		if p := &f.state.windows[i]; p.hasCursorOf(&WindowProgress{Destination: destination, Apart: apart, Lane: lane}) {
+		if p := &f.state.windows[i]; p.Destination == destination && p.Lane == lane {
 			list = append(list, p.Window) // Done never changes
 		}
 	}

@@ -142,9 +142,10 @@ func (l *DeadLetter) applyTo(s *state, index uint64) error {
 	if s.deadLetters[l.ID] != nil {
 		return nil
 	}
-	stored := &StoredLetter{DeadLetter: *l, AheadOfReplay: d.awaitsInReplay(l)}
+	owing := d.Debts().LanesOwing(l.Group, l.Index, nil)
+	stored := &StoredLetter{DeadLetter: *l, AheadOfReplay: slices.Contains(owing, ReplayLane)}
 	if d.hasPassedLetter(stored) || l.Index >= index {
-		return fmt.Errorf("dead letter %q of entry %d: %w: at %d", l.ID, l.Index, ErrCursor, d.cursorOfGroup(l.Group))
+		return fmt.Errorf("dead letter %q of entry %d: %w: at %d", l.ID, l.Index, ErrCursor, d.CursorOf(d.LaneOf(l.Group)))
 	}
 	stored.Body = bytes.Clone(l.Body) // l.Body is a part of the entry, which belongs to the log
 	s.deadLetters[l.ID] = stored
@@ -155,7 +156,7 @@ func (l *DeadLetter) applyTo(s *state, index uint64) error {
 // hasPassedLetter says whether the destination's cursor has passed the batch of a dead letter. Only then are the samples of the dead letter
 // counted.
 func (d *Destination) hasPassedLetter(l *StoredLetter) bool {
-	return !l.AheadOfReplay && l.Index <= d.cursorOfGroup(l.Group) && !d.isOvertaken(l.Index)
+	return !l.AheadOfReplay && d.Debts().HasPassed(l.Group, l.Index)
 }
 
 func (o *DeadLetterOp) applyTo(s *state, _ uint64) error {

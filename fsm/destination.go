@@ -38,7 +38,7 @@ type Destination struct {
 	URL     string
 	Cursor  uint64
 	Paused  bool
-	Tenants map[string]TenantCursor // tenants that have a cursor of their own
+	Tenants map[Lane]TenantCursor // the cursors of all lanes but the common one
 
 	Accepted   uint64
 	Delivered  uint64
@@ -71,7 +71,7 @@ func (d *Destination) encodeOrDecode(c *codec) {
 	c.bool(&d.Paused)
 	c.countsByName(&d.Dropped)
 	d.Backlog.encodeOrDecode(c)
-	codeMapByName(c, &d.Tenants, (*TenantCursor).encodeOrDecode)
+	codeMapByLane(c, &d.Tenants, (*TenantCursor).encodeOrDecode)
 	if c.level2() {
 		d.Replay.encodeOrDecode(c)
 		c.uints(&d.Replayed, &d.Unheld)
@@ -86,9 +86,9 @@ func (d *Destination) encodeOrDecode(c *codec) {
 		c.ints(&d.TenantChanged, &d.Unconfigured)
 	}
 	c.require(d.Balanced() && d.countLanes() <= lanesMax(c.level) && d.Replay.To <= d.Cursor, "destination contradicts itself")
-	for key, t := range d.Tenants {
-		isBehind := t.Cursor < d.limitOfLane(key) && d.limitOfLane(key) <= d.Cursor
-		c.require(t.Backlog.Entries > 0 && (isBehind || key == LateLane), "tenant's cursor contradicts its destination")
+	for lane, t := range d.Tenants {
+		isBehind := t.Cursor < d.EndOf(lane) && d.EndOf(lane) <= d.Cursor
+		c.require(t.Backlog.Entries > 0 && (isBehind || lane == LateLane), "tenant's cursor contradicts its destination")
 	}
 }
 
@@ -202,7 +202,7 @@ func (s *state) lowestCursor() uint64 {
 	}
 	lowest := uint64(math.MaxUint64)
 	for _, d := range s.destinations {
-		own, _, _ := d.LowestCursor()
+		own, _ := d.LowestCursor()
 		lowest = min(lowest, own.Cursor)
 	}
 	return lowest
@@ -216,8 +216,8 @@ func (s *state) lowestLiveCursor() uint64 {
 	lowest := uint64(math.MaxUint64)
 	for _, d := range s.destinations {
 		lowest = min(lowest, d.Cursor)
-		for key, t := range d.Tenants {
-			if key != ReplayLane {
+		for lane, t := range d.Tenants {
+			if lane != ReplayLane {
 				lowest = min(lowest, t.Cursor)
 			}
 		}

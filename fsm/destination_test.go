@@ -12,10 +12,10 @@ import (
 
 func TestMoreThanSixteenLanesNeedLevel4(t *testing.T) {
 	m := ready(t)
-	many := map[string]fsm.Backlog{}
+	many := map[fsm.Lane]fsm.Backlog{}
 	for i := range fsm.TenantsMax + 1 {
 		m.send()
-		many[fmt.Sprint(i)] = fsm.Backlog{Entries: 1}
+		many[fsm.TenantLane(fmt.Sprint(i))] = fsm.Backlog{Entries: 1}
 	}
 	move := &fsm.CursorMove{Destination: "lts", From: 1, To: m.index, Deferred: many}
 	m.must(&fsm.ClusterOp{FeatureLevel: fsm.Level3})
@@ -108,13 +108,13 @@ func TestRefusedTenantHasItsOwnCursor(t *testing.T) {
 	m.send() // entries 3 to 5, of 10 samples and bytes each
 	one, two := fsm.Backlog{1, 10, 10}, fsm.Backlog{2, 20, 20}
 	m.refuses(fsm.ErrUnbalanced, "out of a backlog",
-		&fsm.CursorMove{Destination: "lts", From: 1, To: 4, Deferred: map[string]fsm.Backlog{"t": {}}})
+		&fsm.CursorMove{Destination: "lts", From: 1, To: 4, Deferred: map[fsm.Lane]fsm.Backlog{fsm.TenantLane("t"): {}}})
 	m.refuses(fsm.ErrUnbalanced, "out of a backlog", &fsm.CursorMove{Destination: "lts", From: 1, To: 5,
-		Entries: 2, Samples: 20, Bytes: 20, Delivered: 20, Deferred: map[string]fsm.Backlog{"t": two}})
-	m.refuses(fsm.ErrCursor, "tenant \"t\" has none", &fsm.CursorMove{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 4})
-	many := map[string]fsm.Backlog{}
+		Entries: 2, Samples: 20, Bytes: 20, Delivered: 20, Deferred: map[fsm.Lane]fsm.Backlog{fsm.TenantLane("t"): two}})
+	m.refuses(fsm.ErrCursor, "tenant \"t\" has none", &fsm.CursorMove{Destination: "lts", Lane: fsm.TenantLane("t"), From: 1, To: 4})
+	many := map[fsm.Lane]fsm.Backlog{}
 	for i := range fsm.TenantsMax + 1 {
-		many[fmt.Sprint(i)] = fsm.Backlog{Entries: 1}
+		many[fsm.TenantLane(fmt.Sprint(i))] = fsm.Backlog{Entries: 1}
 	}
 	for i := range int64(fsm.TenantsMax) {
 		m.send(at(i * time.Hour.Milliseconds())) // the margin moves on, so only cursors hold the floor
@@ -122,19 +122,19 @@ func TestRefusedTenantHasItsOwnCursor(t *testing.T) {
 	m.refuses(fsm.ErrLimit, "17 tenants", &fsm.CursorMove{Destination: "lts", From: 1, To: 5, Deferred: many})
 
 	m.must(&fsm.CursorMove{Destination: "lts", From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10,
-		Deferred: map[string]fsm.Backlog{"t": two}})
+		Deferred: map[fsm.Lane]fsm.Backlog{fsm.TenantLane("t"): two}})
 	d := m.destination()
-	if d.Cursor != 5 || d.CursorOf("t") != 1 || d.CursorOf("u") != 5 || d.Tenants["t"].Backlog != two || m.Floor() != 2 {
+	if d.Cursor != 5 || d.CursorOf(fsm.TenantLane("t")) != 1 || d.CursorOf(fsm.TenantLane("u")) != 5 || d.Tenants[fsm.TenantLane("t")].Backlog != two || m.Floor() != 2 {
 		t.Fatalf("floor %d, %+v", m.Floor(), d)
 	}
-	m.refuses(fsm.ErrCursor, "at most 5", &fsm.CursorMove{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 6})
+	m.refuses(fsm.ErrCursor, "at most 5", &fsm.CursorMove{Destination: "lts", Lane: fsm.TenantLane("t"), From: 1, To: 6})
 	m.refuses(fsm.ErrUnbalanced, "is left of the backlog",
-		&fsm.CursorMove{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
-	m.must(&fsm.CursorMove{Destination: "lts", Apart: true, Tenant: "t", From: 1, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
-	if d = m.destination(); d.CursorOf("t") != 4 || d.Tenants["t"].Backlog != one || m.Floor() != 5 {
+		&fsm.CursorMove{Destination: "lts", Lane: fsm.TenantLane("t"), From: 1, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
+	m.must(&fsm.CursorMove{Destination: "lts", Lane: fsm.TenantLane("t"), From: 1, To: 4, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
+	if d = m.destination(); d.CursorOf(fsm.TenantLane("t")) != 4 || d.Tenants[fsm.TenantLane("t")].Backlog != one || m.Floor() != 5 {
 		t.Fatalf("floor %d, %+v", m.Floor(), d)
 	}
-	m.must(&fsm.CursorMove{Destination: "lts", Apart: true, Tenant: "t", From: 4, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
+	m.must(&fsm.CursorMove{Destination: "lts", Lane: fsm.TenantLane("t"), From: 4, To: 5, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10})
 	if d = m.destination(); len(d.Tenants) != 0 || d.Delivered != 30 || m.Floor() != 6 {
 		t.Fatalf("floor %d, %+v", m.Floor(), d)
 	}

@@ -176,7 +176,7 @@ func checkState(t testing.TB, f *fsm.FSM) {
 				end = f.Applied()
 			}
 			if tenant.Backlog.Entries == 0 || tenant.Cursor >= end {
-				t.Fatalf("FSM-2: tenant %q of a destination at %d: %+v", name, d.Cursor, tenant)
+				t.Fatalf("FSM-2: lane %+v of a destination at %d: %+v", name, d.Cursor, tenant)
 			}
 		}
 		if d.Cursor > f.Applied() {

@@ -1,36 +1,92 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
-	"maps"
 	"slices"
-	"strconv"
-	"strings"
 )
 
-// A lane is a subset of a destination's samples that can have its own cursor: a tenant or, from Level2 on, a single
-// group. Its key is used in Destination.Tenants and in CursorMove. A tenant's key is its name. The leader ensures that
-// a tenant and one of its groups never have a cursor at the same time.
+// Purpose says why a lane exists.
+type Purpose uint8
 
-// laneSeparator separates tenant and group in a group's key. A tenant name is an HTTP header value, so it cannot
-// contain this byte.
-const laneSeparator = "\x00"
+// The purposes of a lane, in the order of Lane.Compare.
+const (
+	Common      Purpose = iota // the destination's main cursor, which delivers the live samples
+	OfTenant                   // a tenant that fails, or has a large backlog
+	OfGroup                    // a group that fails; Level2
+	OfLate                     // the late batches; only a replay carries them too
+	OfOvertaken                // a part of the backlog that the main cursor has skipped, to send newer samples first
+	OfReplay                   // batches that the destination gets again
+)
 
-// ReplayLane is the key of a replay's cursor, see replay.go. It cannot collide with a tenant, because tenant names
-// contain no control characters.
-const ReplayLane = "\x01replay"
+// Lane identifies one cursor of a destination. Lanes are comparable, and the zero value is the common lane. The leader
+// ensures that a tenant and one of its groups never have a cursor at the same time.
+type Lane struct {
+	Purpose Purpose
+	Group   GroupID // set for OfGroup; for OfTenant, only the tenant is set
+	To      uint64  // the last index of an overtaken part
+	oddKey  string  // a stored key that the other fields do not reproduce; no leader writes one
+}
 
-// limitOfLane returns the highest log index that the cursor with this key may reach. A lane is a cursor besides the
-// destination's main one. The cursor of a replay, or of a backlog that was postponed to send new samples first
-// (overtaken), stops at a fixed index. The cursor of a tenant or group must not pass the main cursor.
-func (d *Destination) limitOfLane(key string) uint64 {
-	if key == ReplayLane {
+// The cursor of LateLane is created at the first waiting late batch, so it may be ahead of the main cursor, which passes
+// late batches without counting them.
+var (
+	LateLane   = Lane{Purpose: OfLate}
+	ReplayLane = Lane{Purpose: OfReplay}
+)
+
+// TenantLane returns the isolated lane of a tenant.
+func TenantLane(tenant string) Lane { return Lane{Purpose: OfTenant, Group: GroupID{Tenant: tenant}} }
+
+// GroupLane returns the isolated lane of a group, which can get a cursor only if it Fits.
+func GroupLane(id GroupID) Lane { return Lane{Purpose: OfGroup, Group: id} }
+
+// OvertakenLane returns the lane of the overtaken part that ends at an index.
+func OvertakenLane(to uint64) Lane { return Lane{Purpose: OfOvertaken, To: to} }
+
+// IsCommon reports whether the lane is the destination's main cursor.
+func (l Lane) IsCommon() bool { return l.Purpose == Common }
+
+// IsIsolated reports whether the lane delivers a single tenant or group separately from the others.
+func (l Lane) IsIsolated() bool { return l.Purpose == OfTenant || l.Purpose == OfGroup }
+
+// Compare puts the common lane first, and overtaken parts in the order of the log. Stored lists have this order.
+func (l Lane) Compare(o Lane) int {
+	if l.oddKey != "" || o.oddKey != "" {
+		return cmp.Compare(l.StoredKey(), o.StoredKey())
+	}
+	return cmp.Or(cmp.Compare(l.Group.Tenant, o.Group.Tenant), cmp.Compare(l.Purpose, o.Purpose),
+		l.Group.Compare(o.Group), cmp.Compare(l.To, o.To))
+}
+
+// String describes the lane for logs.
+func (l Lane) String() string {
+	switch l.Purpose {
+	case OfTenant:
+		return "tenant " + l.Group.Tenant
+	case OfGroup:
+		return "group " + l.Group.Tenant + "/" + l.Group.Name
+	case OfReplay:
+		return "replay"
+	case OfOvertaken:
+		return "overtaken"
+	case OfLate:
+		return "late"
+	default:
+		return "common"
+	}
+}
+
+// EndOf returns the highest index that a lane besides the common one may reach at present.
+func (d *Destination) EndOf(l Lane) uint64 {
+	switch l.Purpose {
+	case OfReplay:
 		return d.Replay.To
+	case OfOvertaken:
+		return l.To
+	default:
+		return d.Cursor
 	}
-	if to, isOvertaken := ParseOvertakenLane(key); isOvertaken {
-		return to
-	}
-	return d.Cursor
 }
 
 // lanesMax returns how many tenants and groups may have a cursor of their own at one destination.
@@ -41,77 +97,29 @@ func lanesMax(featureLevel uint64) int {
 	return GroupsMax
 }
 
-// countLanes returns how many tenants and groups have a cursor of their own, for the limit of lanesMax. Despite its
-// name, d.Tenants also has cursors that serve all groups, such as a replay's. These do not count.
+// countLanes returns how many tenants and groups have a cursor of their own, for the limit of lanesMax.
 func (d *Destination) countLanes() (n int) {
-	for key := range d.Tenants {
-		if !carriesAllGroups(key) {
+	for l := range d.Tenants {
+		if l.IsIsolated() {
 			n++
 		}
 	}
 	return n
 }
 
-// carriesAllGroups reports whether the extra cursor with this key in Destination.Tenants delivers samples of any group,
-// rather than of one tenant or group. Three kinds do: a replay's cursor, the cursor for old samples that arrive after
-// newer ones (LateLane), and the cursor for a backlog that was postponed to send new samples first.
-func carriesAllGroups(key string) bool {
-	return key == ReplayLane || key == LateLane || strings.HasPrefix(key, overtakenPrefix)
-}
-
-// GroupLane returns the key in Destination.Tenants for a group's lane: a separate cursor, which lets the group fall
-// behind without delaying the others. fits is false if the names are too long for a key.
-func GroupLane(id GroupID) (key string, fits bool) {
-	key = id.Tenant + laneSeparator + id.Name
-	return key, len(key) <= NameBytesMax
-}
-
-// ParseLane takes the key of a tenant's or group's own cursor (a lane), and returns the tenant. If the lane belongs to
-// a single group, it also returns that group's name.
-func ParseLane(key string) (id GroupID, isGroup bool) {
-	id.Tenant, id.Name, isGroup = strings.Cut(key, laneSeparator)
-	return id, isGroup
-}
-
-// LaneOf returns the key of the lane that delivers a group's samples. A lane is a separate cursor for a tenant or group
-// that has fallen behind. apart is false if neither the group nor its tenant has a lane, so that the destination's main
-// cursor delivers the samples.
-func (d *Destination) LaneOf(id GroupID) (key string, apart bool) {
-	if _, apart = d.Tenants[id.Tenant]; apart || len(d.Tenants) == 0 {
-		return id.Tenant, apart
+// LaneOf returns the lane that delivers the new batches of a group. That is the isolated lane of its tenant or of the
+// group itself, if there is one, and otherwise the common lane.
+func (d *Destination) LaneOf(id GroupID) Lane {
+	for _, l := range [...]Lane{TenantLane(id.Tenant), GroupLane(id)} {
+		if _, exists := d.Tenants[l]; exists {
+			return l
+		}
 	}
-	key, _ = GroupLane(id)
-	_, apart = d.Tenants[key]
-	return key, apart
-}
-
-// cursorOfGroup returns the log index up to which a group's samples are delivered. If the group or its tenant has
-// fallen behind and has a cursor of its own, that cursor counts. Otherwise the destination's main cursor does.
-func (d *Destination) cursorOfGroup(id GroupID) uint64 {
-	key, _ := d.LaneOf(id)
-	return d.CursorOf(key)
+	return Lane{}
 }
 
 // OvertakenMax bounds the overtaken parts of one destination's backlog.
 const OvertakenMax = 16
-
-// overtakenPrefix starts the lane key of an overtaken part. The part's last index follows, zero-padded so that the keys
-// sort in log order.
-const overtakenPrefix = "\x01overtaken "
-
-// OvertakenLane returns the key in Destination.Tenants for the cursor of an overtaken backlog: one that is postponed so
-// that new samples are delivered first. to is the last index of that backlog.
-func OvertakenLane(to uint64) string { return fmt.Sprintf("%s%020d", overtakenPrefix, to) }
-
-// ParseOvertakenLane reports whether key names the cursor of a backlog that is postponed so that new samples are
-// delivered first. If so, to is the last index of that backlog. It is the inverse of OvertakenLane.
-func ParseOvertakenLane(key string) (to uint64, isOvertaken bool) {
-	digits, isOvertaken := strings.CutPrefix(key, overtakenPrefix)
-	if isOvertaken {
-		to, _ = strconv.ParseUint(digits, 10, 64)
-	}
-	return to, isOvertaken
-}
 
 // Overtake lets new samples be delivered before a backlog. The destination's cursor jumps from From to the entry before
 // this command, and a new lane delivers the skipped batches. They stay in the backlog, and no counter changes. It needs
@@ -148,12 +156,12 @@ func (o *Overtake) applyTo(s *state, index uint64) error {
 	case parts >= OvertakenMax:
 		return fmt.Errorf("overtake for %q: %w: %d overtaken parts", d.Name, ErrLimit, parts)
 	}
-	key := OvertakenLane(index - 1)
+	lane := OvertakenLane(index - 1)
 	d.Tenants = cloneMap(d.Tenants)
-	d.Tenants[key], d.Cursor = TenantCursor{o.From, own}, index-1
+	d.Tenants[lane], d.Cursor = TenantCursor{o.From, own}, index-1
 	for i := range s.windows {
-		if w := &s.windows[i]; w.Destination == d.Name && !w.Apart {
-			w.Apart, w.Lane = true, key
+		if w := &s.windows[i]; w.Destination == d.Name && w.Lane.IsCommon() {
+			w.Lane = lane
 		}
 	}
 	return nil
@@ -162,23 +170,17 @@ func (o *Overtake) applyTo(s *state, index uint64) error {
 // OvertakenPart is a part of a backlog that newer samples have overtaken: the batches above Cursor, up to To.
 type OvertakenPart struct {
 	TenantCursor
-	Lane string
-	To   uint64
+	Lane
 }
 
 // Overtaken returns the parts of the backlog that the main cursor has jumped over to deliver new samples first, and
 // that are still to be delivered. The oldest is first.
 func (d *Destination) Overtaken() (parts []OvertakenPart) {
-	for _, key := range slices.Sorted(maps.Keys(d.Tenants)) {
-		if to, isOvertaken := ParseOvertakenLane(key); isOvertaken {
-			parts = append(parts, OvertakenPart{d.Tenants[key], key, to})
+	for l, at := range d.Tenants {
+		if l.Purpose == OfOvertaken {
+			parts = append(parts, OvertakenPart{at, l})
 		}
 	}
+	slices.SortFunc(parts, func(a, b OvertakenPart) int { return a.Compare(b.Lane) })
 	return parts
-}
-
-// isOvertaken reports whether the main cursor has jumped over the entry at index to deliver new samples first, and the
-// entry is still undelivered.
-func (d *Destination) isOvertaken(index uint64) bool {
-	return slices.ContainsFunc(d.Overtaken(), func(p OvertakenPart) bool { return p.Cursor < index && index <= p.To })
 }

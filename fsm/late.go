@@ -2,11 +2,6 @@ package fsm
 
 import "fmt"
 
-// LateLane is the key of the cursor that delivers a destination's late batches. It is created at the first waiting
-// batch, so it may be ahead of the destination's main cursor. The main cursor passes late batches without counting
-// them.
-const LateLane = "\x01late"
-
 // LateBatch has samples that enter the log after newer ones of their group, so that a storage needs an out-of-order
 // window for them. It needs Level5.
 //
@@ -129,7 +124,7 @@ func (d *Destination) addLate(index uint64, added Backlog) {
 	}
 	lane.Backlog = lane.Backlog.Plus(added)
 	if d.Tenants == nil {
-		d.Tenants = map[string]TenantCursor{}
+		d.Tenants = map[Lane]TenantCursor{}
 	}
 	d.Tenants[LateLane] = lane
 	d.Backlog = d.Backlog.Plus(added)
@@ -140,8 +135,8 @@ func (d *Destination) addLate(index uint64, added Backlog) {
 // on the main cursor to pass every batch in order, so the main cursor must not jump ahead to send new samples first.
 // The cursors for backlogs that it has already jumped over, and for old samples that arrive late, do not count.
 func (d *Destination) HasLanesInOrder() bool {
-	for key := range d.Tenants {
-		if _, isOvertaken := ParseOvertakenLane(key); !isOvertaken && key != LateLane {
+	for l := range d.Tenants {
+		if l.IsIsolated() || l == ReplayLane {
 			return true
 		}
 	}
@@ -153,7 +148,7 @@ func (d *Destination) HasLanesInOrder() bool {
 // arrive late (LateLane) makes no dead letters, so its other refused samples stay too.
 func (c *CursorMove) heldSamples() uint64 {
 	const refused = "refused"
-	if c.Apart && c.Tenant == LateLane {
+	if c.Lane == LateLane {
 		return c.Dropped[DroppedTooOld] + c.Dropped[refused]
 	}
 	return c.Dropped[DroppedTooOld]

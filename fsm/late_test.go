@@ -23,8 +23,7 @@ func (m *machine) late(destination string) *fsm.LateBatch {
 func (m *machine) moveLate(to uint64, dropped string) *fsm.CursorMove {
 	lane := m.destination().Tenants[fsm.LateLane]
 	move := allDelivered(fsm.Destination{Name: "lts", Cursor: lane.Cursor, Backlog: lane.Backlog}, to)
-	move.Apart = true
-	move.Tenant = fsm.LateLane
+	move.Lane = fsm.LateLane
 	if dropped != "" {
 		move.Delivered = 0
 		move.Dropped = map[string]uint64{dropped: move.Samples}

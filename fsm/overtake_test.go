@@ -22,13 +22,13 @@ func TestOvertake(t *testing.T) {
 	expect.Equal(t, "cursor", after.Cursor, end)
 	expect.Equal(t, "backlog", after.Backlog, before.Backlog)
 	expect.Equal(t, "lane", after.Tenants[key], fsm.TenantCursor{Cursor: before.Cursor, Backlog: before.Backlog})
-	expect.Equal(t, "windows of the lane", len(m.Windows("lts", true, key)), 1)
+	expect.Equal(t, "windows of the lane", len(m.Windows("lts", key)), 1)
 	m.refuses(fsm.ErrCursor, "overtake", jump)
 	expect.Equal(t, "restored state", hashOf(restored(t, snapshotBytes(t, m.FSM))), hashOf(m.FSM))
 
 	b := before.Backlog
 	move := &fsm.CursorMove{
-		Destination: "lts", Apart: true, Tenant: key, From: before.Cursor, To: end + 1,
+		Destination: "lts", Lane: key, From: before.Cursor, To: end + 1,
 		Entries: b.Entries, Samples: b.Samples, Bytes: b.Bytes, Delivered: b.Samples,
 	}
 	m.refuses(fsm.ErrCursor, "at most", move)

@@ -34,13 +34,13 @@ const (
 //   - cancel: the running replay ends, and the rest of its backlog is dropped;
 //   - give_up: the holds that wait for a replay end.
 type ReplayOp struct {
-	Op          string            `json:"op"`
-	Destination string            `json:"destination"`
-	From        uint64            `json:"from,omitempty"`
-	To          uint64            `json:"to,omitempty"`
-	Except      map[string]uint64 `json:"except,omitempty"` // see Replay.Except
-	Backlog     Backlog           `json:"backlog"`          // the accepted batches that the replay carries
-	Time        int64             `json:"time"`
+	Op          string          `json:"op"`
+	Destination string          `json:"destination"`
+	From        uint64          `json:"from,omitempty"`
+	To          uint64          `json:"to,omitempty"`
+	Except      map[Lane]uint64 `json:"except,omitempty"` // see Replay.Except
+	Backlog     Backlog         `json:"backlog"`          // the accepted batches that the replay carries
+	Time        int64           `json:"time"`
 }
 
 func (o *ReplayOp) encodeOrDecode(c *codec) {
@@ -48,7 +48,7 @@ func (o *ReplayOp) encodeOrDecode(c *codec) {
 	c.names(&o.Destination)
 	c.require(o.Destination != "", "no destination")
 	c.uints(&o.From, &o.To)
-	c.countsByName(&o.Except)
+	codeMapByLane(c, &o.Except, codeCount)
 	c.require(len(o.Except) <= GroupsMax, "too many lanes")
 	o.Backlog.encodeOrDecode(c)
 	c.ints(&o.Time)
@@ -61,7 +61,7 @@ type Replay struct {
 	To    uint64 // the index at which it ends
 	// Except has the cursor of each lane when the replay started. The replay skips a lane's batches above that index,
 	// because the lane delivers them itself.
-	Except  map[string]uint64
+	Except  map[Lane]uint64
 	Total   Backlog
 	Started int64 // Unix milliseconds
 	// The outcomes of the replay's samples so far. The destination's counters include them.
@@ -72,24 +72,21 @@ type Replay struct {
 
 func (r *Replay) encodeOrDecode(c *codec) {
 	c.uints(&r.Index, &r.To, &r.Delivered, &r.DeadLetter)
-	c.countsByName(&r.Except)
+	codeMapByLane(c, &r.Except, codeCount)
 	r.Total.encodeOrDecode(c)
 	c.ints(&r.Started)
 	c.countsByName(&r.Dropped)
 }
 
-// Carries reports whether the replay, a second delivery of a range of the log, sends the group's batch at index. It
-// does not if the group or its tenant had a cursor of its own that had not delivered the batch when the replay started,
-// because that cursor sends it. Except has the positions of such cursors. Carries assumes that the batch was accepted
-// and is within the replay's range.
-func (r *Replay) Carries(id GroupID, index uint64) bool {
-	if len(r.Except) == 0 {
-		return true
+// Carries reports whether the replay sends the group's batch at index, which must be accepted and within the replay's
+// range. It does not if another lane had yet to deliver the batch when the replay started, because that lane sends it.
+func (r *Replay) Carries(id GroupID, index uint64, isLate bool) bool {
+	if cursor, wasWaiting := r.Except[LateLane]; isLate && wasWaiting && index > cursor {
+		return false
 	}
-	cursor, apart := r.Except[id.Tenant]
+	cursor, apart := r.Except[TenantLane(id.Tenant)]
 	if !apart {
-		key, _ := GroupLane(id)
-		cursor, apart = r.Except[key]
+		cursor, apart = r.Except[GroupLane(id)]
 	}
 	return !apart || index <= cursor
 }
@@ -154,10 +151,10 @@ func (o *ReplayOp) checkStart(d *Destination, retainedFrom uint64) error {
 	case o.Backlog.Entries == 0 || o.Backlog.Entries > o.To-o.From:
 		return fmt.Errorf("%w: %d batches", ErrUnbalanced, o.Backlog.Entries)
 	}
-	for _, key := range slices.Sorted(maps.Keys(d.Tenants)) {
-		except, named := o.Except[key]
-		if cursor := d.Tenants[key].Cursor; cursor < o.To && (!named || except > cursor) {
-			return fmt.Errorf("%w: lane %q has yet to deliver the batches above %d", ErrCursor, key, cursor)
+	for _, lane := range slices.SortedFunc(maps.Keys(d.Tenants), Lane.Compare) {
+		except, named := o.Except[lane]
+		if cursor := d.Tenants[lane].Cursor; cursor < o.To && (!named || except > cursor) {
+			return fmt.Errorf("%w: lane %q has yet to deliver the batches above %d", ErrCursor, lane.StoredKey(), cursor)
 		}
 	}
 	return nil
@@ -245,11 +242,4 @@ func (s *state) endReplaysWithoutRoom() {
 			s.dropReplay(d, DroppedReplayNoRoom)
 		}
 	}
-}
-
-// awaitsInReplay reports whether the running replay, a second delivery of a range of the log, has yet to send the batch
-// from which the refused samples in l came.
-func (d *Destination) awaitsInReplay(l *DeadLetter) bool {
-	at, running := d.ReplayCursor()
-	return running && at.Cursor < l.Index && l.Index <= d.Replay.To && d.Replay.Carries(l.Group, l.Index)
 }

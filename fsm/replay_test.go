@@ -44,7 +44,7 @@ func startReplay(from, to, batches uint64) *fsm.ReplayOp {
 
 func moveReplay(from, to, batches uint64) *fsm.CursorMove {
 	return &fsm.CursorMove{
-		Destination: "lts", Apart: true, Tenant: fsm.ReplayLane, From: from, To: to,
+		Destination: "lts", Lane: fsm.ReplayLane, From: from, To: to,
 		Entries: batches, Samples: 10 * batches, Bytes: 10 * batches, Delivered: 10 * batches,
 	}
 }
@@ -150,7 +150,7 @@ func TestReplayIsCounted(t *testing.T) {
 	expect.Equal(t, "live backlog", d.WithoutReplay().Backlog.Samples, 10)
 	expect.Equal(t, "waiting for a replay", d.Held().Samples, 0)
 	m.pass("", minute)
-	limit, own, _, _ := m.Cursors("lts", fsm.ReplayLane)
+	own, limit, _ := m.Position("lts", fsm.ReplayLane)
 	expect.Equal(t, "cursor and limit", [2]uint64{own, limit}, [2]uint64{1, 8})
 
 	m.refuses(fsm.ErrCursor, "at most 8", moveReplay(1, 9, 3))
@@ -216,15 +216,15 @@ func TestReplayLeavesBatchesToTheirLane(t *testing.T) {
 	m.must(&fsm.CursorMove{Destination: "lts", From: 1, To: 6, Entries: 2, Samples: 20, Bytes: 20, Delivered: 20})
 	m.must(&fsm.CursorMove{
 		Destination: "lts", From: 6, To: 8, Entries: 1, Samples: 10, Bytes: 10, Delivered: 10,
-		Deferred: map[string]fsm.Backlog{"t": {1, 10, 10}},
+		Deferred: map[fsm.Lane]fsm.Backlog{fsm.TenantLane("t"): {1, 10, 10}},
 	})
 	start := startReplay(4, 8, 3)
 	m.refuses(fsm.ErrCursor, `lane "t" has yet to deliver`, start)
-	start.Except = map[string]uint64{"t": 6}
+	start.Except = map[fsm.Lane]uint64{fsm.TenantLane("t"): 6}
 	m.must(start)
 	r := m.destination().Replay
-	expect.Equal(t, "carries", [3]bool{r.Carries(other, 6), r.Carries(prod, 7), r.Carries(other, 8)}, [3]bool{true, true, false})
-	if _, counted := m.LogUsage()[fsm.GroupID{Tenant: fsm.ReplayLane}]; counted {
+	expect.Equal(t, "carries", [3]bool{r.Carries(other, 6, false), r.Carries(prod, 7, false), r.Carries(other, 8, false)}, [3]bool{true, true, false})
+	if _, counted := m.LogUsage()[fsm.ReplayLane.Group]; counted {
 		t.Fatal("the replay counts as a tenant")
 	}
 }
@@ -269,7 +269,7 @@ func (w *walker) commandOfReplays() any {
 	}
 	return &fsm.ReplayOp{
 		Op: fsm.OpStart, Destination: d.Name, From: from - min(from, w.count(2)), To: d.Cursor, Time: w.clock,
-		Except: map[string]uint64{"t": d.CursorOf("t")}, Backlog: fsm.Backlog{w.count(4), w.count(40), w.count(90)},
+		Except: map[fsm.Lane]uint64{fsm.TenantLane("t"): d.CursorOf(fsm.TenantLane("t"))}, Backlog: fsm.Backlog{w.count(4), w.count(40), w.count(90)},
 	}
 }
 

@@ -61,10 +61,10 @@ func stateOfLevel4(t *testing.T) *machine {
 	expect.Equal(t, "verdict of the postponed batch", m.send(postponed), fsm.Noted)
 	m.must(&fsm.DestinationOp{Op: fsm.OpRegister, Name: "shared", URL: "http://shared"})
 	from := m.index
-	lanes := map[string]fsm.Backlog{}
+	lanes := map[fsm.Lane]fsm.Backlog{}
 	for i := range fsm.TenantsMax + 1 {
 		m.send()
-		lanes[fmt.Sprint(i)] = fsm.Backlog{Entries: 1}
+		lanes[fsm.TenantLane(fmt.Sprint(i))] = fsm.Backlog{Entries: 1}
 	}
 	m.must(&fsm.CursorMove{Destination: "shared", From: from, To: m.index, Deferred: lanes})
 	return m

@@ -99,14 +99,14 @@ func (u *usage) forgetUpTo(index uint64) {
 func (f *FSM) LogUsage() map[GroupID]uint64 {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	lowest, behind := f.state.applied, make(map[string]uint64) // lowest cursor of all destinations, and lowest own cursor of each tenant
+	lowest, behind := f.state.applied, make(map[Lane]uint64) // lowest cursor of all destinations, and lowest own cursor of each tenant
 	for _, d := range f.state.destinations {
 		lowest = min(lowest, d.Cursor)
-		for name, t := range d.Tenants {
-			if _, isOvertaken := ParseOvertakenLane(name); isOvertaken || name == LateLane {
+		for lane, t := range d.Tenants {
+			if lane.Purpose == OfOvertaken || lane == LateLane {
 				lowest = min(lowest, t.Cursor)
-			} else if cursor, known := behind[name]; name != ReplayLane && (!known || t.Cursor < cursor) {
-				behind[name] = t.Cursor
+			} else if cursor, known := behind[lane]; lane.IsIsolated() && (!known || t.Cursor < cursor) {
+				behind[lane] = t.Cursor
 			}
 		}
 	}
@@ -120,8 +120,8 @@ func (f *FSM) LogUsage() map[GroupID]uint64 {
 			continue
 		}
 		for lane, cursor := range behind {
-			if id, _ := ParseLane(lane); cursor < p.last {
-				usage[id] += p.bytes
+			if cursor < p.last {
+				usage[lane.Group] += p.bytes
 			}
 		}
 	}

@@ -54,7 +54,7 @@ func TestLogUsageOfATenantBehind(t *testing.T) {
 	})
 	m.must(&fsm.CursorMove{Destination: "lts", From: 1, To: start + 20*period})
 	m.must(&fsm.CursorMove{Destination: "lts", From: start + 20*period, To: start + 80*period,
-		Deferred: map[string]fsm.Backlog{"3": {Entries: 1}}})
+		Deferred: map[fsm.Lane]fsm.Backlog{fsm.TenantLane("3"): {Entries: 1}}})
 	usage := m.LogUsage()
 	expect.Equal(t, "periods of the tenant behind, from 21 to 80", usage[fsm.GroupID{Tenant: "3"}]/fsm.UsageBytesMin, 60)
 	expect.Equal(t, "periods of another tenant, above 80", usage[fsm.GroupID{Tenant: "4", Name: "prod"}]/fsm.UsageBytesMin, 2)
@@ -64,7 +64,7 @@ func TestLogUsageOfAGroupBehind(t *testing.T) {
 	m, id := ready(t), fsm.GroupID{Tenant: "t", Name: "prod"}
 	m.must(&fsm.ClusterOp{FeatureLevel: fsm.Level2})
 	m.sendBodies(4, func(int) (fsm.GroupID, []byte) { return id, make([]byte, fsm.UsageBytesMin) })
-	lane, _ := fsm.GroupLane(id)
-	m.must(&fsm.CursorMove{Destination: "lts", From: 1, To: m.index, Deferred: map[string]fsm.Backlog{lane: {Entries: 4}}})
+	lane := fsm.GroupLane(id)
+	m.must(&fsm.CursorMove{Destination: "lts", From: 1, To: m.index, Deferred: map[fsm.Lane]fsm.Backlog{lane: {Entries: 4}}})
 	expect.Equal(t, "periods of the group", m.LogUsage()[id]/fsm.UsageBytesMin, 4)
 }

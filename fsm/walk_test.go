@@ -151,22 +151,22 @@ func (w *walker) cursor() *fsm.CursorMove {
 		return c
 	}
 	at, limit := d.Cursor, w.index
-	backlog := minus(d.WithoutReplay().Backlog, d.Tenants["t"].Backlog)
+	backlog := minus(d.WithoutReplay().Backlog, d.Tenants[fsm.TenantLane("t")].Backlog)
 	for _, l := range w.f.DeadLettersToRetry(d.Name) {
 		backlog = minus(backlog, fsm.Backlog{1, l.Samples, uint64(len(l.Body))})
 	}
-	if t, apart := d.Tenants["t"]; apart && w.maybe(50) {
-		c.Apart, c.Tenant = true, "t"
+	if t, apart := d.Tenants[fsm.TenantLane("t")]; apart && w.maybe(50) {
+		c.Lane = fsm.TenantLane("t")
 		at, limit, backlog = t.Cursor, d.Cursor, t.Backlog
 	}
 	if replay, running := d.ReplayCursor(); running && w.maybe(50) {
-		c.Apart, c.Tenant = true, fsm.ReplayLane
+		c.Lane = fsm.ReplayLane
 		at, limit, backlog = replay.Cursor, d.Replay.To, replay.Backlog
 	}
 	c.From, c.To = at, at+1+w.count(limit-min(limit, at+1))
 	share := func() fsm.Backlog {
 		b := fsm.Backlog{w.count(backlog.Entries), w.count(backlog.Samples), w.count(backlog.Bytes)}
-		if c.Apart && w.maybe(30) {
+		if !c.Lane.IsCommon() && w.maybe(30) {
 			b, c.To = backlog, limit
 		}
 		backlog = minus(backlog, b)
@@ -174,8 +174,8 @@ func (w *walker) cursor() *fsm.CursorMove {
 	}
 	b := share()
 	c.Entries, c.Samples, c.Bytes = b.Entries, b.Samples, b.Bytes
-	if !c.Apart && w.maybe(30) {
-		c.Deferred = map[string]fsm.Backlog{"t": share()}
+	if c.Lane.IsCommon() && w.maybe(30) {
+		c.Deferred = map[fsm.Lane]fsm.Backlog{fsm.TenantLane("t"): share()}
 	}
 	left := c.Samples
 	take := func() uint64 {
@@ -266,7 +266,7 @@ func (x *historyChecker) check(t *testing.T, f *fsm.FSM, index uint64, response 
 	for _, d := range f.Destinations() {
 		for _, tenant := range []string{"", "t"} {
 			place := d.Name + "/" + tenant
-			if x.cursors[place] = d.CursorOf(tenant); x.cursors[place] < before[place] {
+			if x.cursors[place] = d.CursorOf(fsm.TenantLane(tenant)); x.cursors[place] < before[place] {
 				t.Fatalf("FSM-4: cursor %s went from %d to %d", place, before[place], x.cursors[place])
 			}
 		}
@@ -310,7 +310,7 @@ func TestRandomCommands(t *testing.T) {
 				accepted++
 			case want == nil:
 				applied++
-				if move, ok := command.(*fsm.CursorMove); ok && move.Tenant == fsm.ReplayLane {
+				if move, ok := command.(*fsm.CursorMove); ok && move.Lane == fsm.ReplayLane {
 					replayed++
 				}
 			}

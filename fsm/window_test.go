@@ -18,14 +18,14 @@ func TestWindowIsKeptUntilTheCursorEntersIt(t *testing.T) {
 	progress.Done = []fsm.SeriesRange{{From: 0, To: 3}, {From: 5, To: 6}}
 	m.must(progress)
 
-	windows := restored(t, snapshotBytes(t, m.FSM)).Windows("lts", false, "")
+	windows := restored(t, snapshotBytes(t, m.FSM)).Windows("lts", fsm.Lane{})
 	expect.Equal(t, "windows", len(windows), 1)
 	for series, want := range []bool{true, true, true, false, false, true, false} {
 		expect.Equal(t, "is delivered", windows[0].Has(uint64(series)), want)
 	}
-	expect.Equal(t, "windows of a lane", len(m.Windows("lts", true, "")), 0)
+	expect.Equal(t, "windows of a lane", len(m.Windows("lts", fsm.TenantLane(""))), 0)
 
 	m.must(allDelivered(m.destination(), progress.To))
-	expect.Equal(t, "windows behind the cursor", len(m.Windows("lts", false, "")), 0)
+	expect.Equal(t, "windows behind the cursor", len(m.Windows("lts", fsm.Lane{})), 0)
 	m.refuses(fsm.ErrCursor, "window", progress)
 }

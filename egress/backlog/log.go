@@ -4,8 +4,6 @@
 //
 // See GLOSSARY.md for the shared terms. In this package:
 //
-//   - key: the name of a lane in the replicated state. fsm.Destination.Tenants has the cursors of all lanes but the
-//     common one under these keys, and fsm calls such lanes "apart".
 //   - carry: a lane carries the batches that it is responsible for, such as its tenant's batches.
 //   - survey: an in-memory summary of a backlog's sample times, in periods of a few seconds.
 package backlog
@@ -128,7 +126,7 @@ func (r *Reader) Next(limit uint64) (*Batch, error) {
 		err = r.readLate(entry)
 	default:
 		r.last.Batch, err = fsm.DecodeBatch(entry)
-		if r.lane.Carries(r.last.Group) && r.replay.Carries(r.last.Group, index) {
+		if r.carries(&r.last) {
 			r.last.Kind = Accepted
 		}
 	}
@@ -201,12 +199,15 @@ func (r *Reader) readLate(entry []byte) error {
 	b.Batch = late.Batch
 	b.Late = late
 	b.Kind = LateOfOthers
-	isOwn := r.lane.Purpose == Late && late.IsFor(r.lane.Destination)
-	isReplayed := r.lane.Purpose == Replay && b.IsReplayedBy(&r.replay, r.lane.Destination)
-	if isOwn || isReplayed {
+	if r.carries(b) {
 		b.Kind = Accepted
 	}
 	return nil
+}
+
+// carries reports whether the reader's lane sends an accepted batch.
+func (r *Reader) carries(b *Batch) bool {
+	return r.lane.Carries(b.Group, b.Late != nil) && b.IsReplayedBy(&r.replay, r.lane.Destination)
 }
 
 // IsRefillFor reports whether the entry has samples that the refill command sends to a destination.
@@ -219,32 +220,11 @@ func (b *Batch) IsRefillFor(destination string) bool {
 // every accepted batch.
 func (b *Batch) IsInBacklogs() bool { return b.Kind == Accepted || b.Kind == LateOfOthers }
 
-// IsReplayedBy reports whether a destination's replay r sends the batch, which must be within the replay's range. A
-// replay omits the batches that another lane still had to deliver when it started. For late batches, those are the ones
-// after the late lane's cursor at that time, which r.Except records.
+// IsReplayedBy reports whether a destination's replay r sends an accepted batch within its range. The zero Replay omits
+// only the late batches of other destinations.
 func (b *Batch) IsReplayedBy(r *fsm.Replay, destination string) bool {
-	if !b.IsInBacklogs() || !r.Carries(b.Group, b.Index) {
-		return false
-	}
-	if b.Late == nil {
-		return true
-	}
-	passed, wasWaiting := r.Except[fsm.LateLane]
-	return b.Late.IsFor(destination) && (!wasWaiting || b.Index <= passed)
-}
-
-// lanesOwingLate returns the lanes that still have to deliver a late batch: the late lane, if its cursor has not passed
-// the batch, and a running replay that covers it.
-func lanesOwingLate(d *fsm.Destination, b *Batch) (list []Lane) {
-	if lane, exists := d.Tenants[fsm.LateLane]; exists && lane.Cursor < b.Index && b.Late.IsFor(d.Name) {
-		list = append(list, LateLane(d.Name))
-	}
-	replay, isRunning := d.ReplayCursor()
-	isAhead := isRunning && replay.Cursor < b.Index && b.Index <= d.Replay.To
-	if isAhead && b.IsReplayedBy(&d.Replay, d.Name) {
-		list = append(list, ReplayLane(d.Name))
-	}
-	return list
+	isLate := b.Late != nil
+	return (!isLate || b.Late.IsFor(destination)) && r.Carries(b.Group, b.Index, isLate)
 }
 
 // Delivered iterates over the batches in the index range (after, limit] that were delivered to a destination, as shown
@@ -255,8 +235,7 @@ func (l Log) Delivered(ctx context.Context, destination string, after, limit uin
 	return func(yield func(*Batch, error) bool) {
 		after := max(after, l.Entries.First())
 		for move := range l.cursorMoves(ctx, after) {
-			_, isOvertaken := fsm.ParseOvertakenLane(move.Tenant)
-			isOfAllGroups := len(move.Deferred) == 0 && (!move.Apart || isOvertaken)
+			isOfAllGroups := len(move.Deferred) == 0 && (move.Lane.IsCommon() || move.Lane.Purpose == fsm.OfOvertaken)
 			if move.Destination != destination || move.Delivered == 0 || !isOfAllGroups {
 				continue
 			}

@@ -47,7 +47,7 @@ type Committer struct {
 	// These fields describe the steps that have finished, but are not committed yet.
 	from, to uint64
 	passed   fsm.Backlog
-	deferred map[string]fsm.Backlog // by lane: batches that its own cursor still has to deliver
+	deferred map[fsm.Lane]fsm.Backlog // by lane: batches that its own cursor still has to deliver
 	tally    payload.Tally
 	letters  []payload.Letter
 	weight   int64
@@ -57,7 +57,7 @@ type Committer struct {
 // NewCommitter returns a committer for a cursor that is at an index. lanes may be nil.
 func NewCommitter(r Raft, lane backlog.Lane, at uint64, lanes *Lanes) *Committer {
 	return &Committer{
-		raft: r, lane: lane, lanes: lanes, from: at, to: at, deferred: map[string]fsm.Backlog{},
+		raft: r, lane: lane, lanes: lanes, from: at, to: at, deferred: map[fsm.Lane]fsm.Backlog{},
 		planned: make(chan []*Step, stretchesMax), uncommitted: semaphore.NewWeighted(UncommittedMax),
 		letterRate: rate.NewLimiter(lettersPerSecond, lettersBurst), gaps: newGapFinder(r, lane), lossRates: lossRates{},
 	}
@@ -182,7 +182,7 @@ func (c *Committer) recordWindows(ctx context.Context) {
 			continue
 		}
 		err := c.raft.Commit(ctx, &fsm.WindowProgress{
-			Destination: c.lane.Destination, Apart: !c.lane.IsCommon(), Lane: c.lane.Key(),
+			Destination: c.lane.Destination, Lane: c.lane.Lane,
 			Window: st.Progress.Record, Time: c.raft.Now().UnixMilli(),
 		})
 		if err != nil {
@@ -226,7 +226,7 @@ func (c *Committer) addStep(ctx context.Context, st *Step) error {
 
 // beginsLane reports whether an account is the first one left to a lane that has no cursor yet.
 func (c *Committer) beginsLane(a *payload.Account) bool {
-	if _, isInCommand := c.deferred[a.LeftTo.Key()]; !a.IsLeft() || isInCommand {
+	if _, isInCommand := c.deferred[a.LeftTo.Lane]; !a.IsLeft() || isInCommand {
 		return false
 	}
 	_, _, exists := a.LeftTo.Position(c.raft.State)
@@ -251,8 +251,7 @@ func (c *Committer) addAccounts(st *Step) error {
 	}
 	for _, a := range st.Accounts {
 		if a.IsLeft() {
-			key := a.LeftTo.Key()
-			c.deferred[key] = c.deferred[key].Plus(a.Backlog)
+			c.deferred[a.LeftTo.Lane] = c.deferred[a.LeftTo.Lane].Plus(a.Backlog)
 			continue
 		}
 		if a.Damage != nil {
@@ -334,8 +333,7 @@ func (c *Committer) commit(ctx context.Context) error {
 // lane no longer exists.
 func (r Raft) moveCursor(ctx context.Context, lane backlog.Lane, m *fsm.CursorMove) error {
 	m.Destination = lane.Destination
-	m.Apart = !lane.IsCommon()
-	m.Tenant = lane.Key()
+	m.Lane = lane.Lane
 	m.Time = r.Now().UnixMilli()
 	err := r.Commit(ctx, m)
 	if err == nil {

@@ -86,7 +86,7 @@ func TestLaneBeginsAtItsFirstLeftBatchAndTakesAllThatFollow(t *testing.T) {
 	expect.NoError(t, finish())
 
 	d := log.Registered()
-	own := d.Tenants[backlog.LaneOf(&d, bad).Key()]
+	own := d.Tenants[d.LaneOf(bad)]
 	expect.Equal(t, "its cursor", own.Cursor, before.Pieces[0].Account.Index)
 	expect.Equal(t, "its backlog", own.Backlog.Samples, 2)
 	expect.Equal(t, "delivered", d.Delivered, 2)
@@ -99,7 +99,7 @@ func TestTenantGetsNoLaneBesideOneOfItsGroups(t *testing.T) {
 	lanes.Separate(good, true)
 	a := &payload.Account{Group: good}
 	lanes.Takes(a)
-	expect.Equal(t, "purpose of the second lane", a.LeftTo.Purpose, backlog.OfGroup)
+	expect.Equal(t, "purpose of the second lane", a.LeftTo.Purpose, fsm.OfGroup)
 }
 
 func TestOnlyItsOwnDatabaseWaitsForALaggardAndNotForEver(t *testing.T) {

@@ -87,12 +87,12 @@ func (d Drop) count(ctx context.Context, after uint64) (map[backlog.Lane]*move, 
 	moves := map[backlog.Lane]*move{}
 	for _, lane := range d.Lanes() {
 		at, end, _ := lane.Position(d.Log.State)
-		if lane.Purpose == backlog.Late { // it waits for the common cursor, which this drop moves too
+		if lane.Purpose == fsm.OfLate { // it waits for the common cursor, which this drop moves too
 			end = d.To
 		}
 		moves[lane] = &move{from: at, to: min(d.To, end), reason: d.Reason, periods: DroppedPeriods{}}
 	}
-	debts, lastBatch := backlog.NewDebts(d.destination()), after
+	debts, lastBatch := d.destination().Debts(), after
 	for b, err := range d.Log.Read(ctx, backlog.Lane{}, after, d.To) {
 		if err != nil {
 			return nil, err
@@ -103,8 +103,8 @@ func (d Drop) count(ctx context.Context, after uint64) (map[backlog.Lane]*move, 
 		if !b.IsInBacklogs() {
 			continue
 		}
-		for _, lane := range debts.LanesOwing(b) {
-			if m := moves[lane]; m != nil { // nil: the destination has just been forgotten
+		for _, lane := range debts.LanesOwing(b.Group, b.Index, b.Late) {
+			if m := moves[backlog.Lane{Destination: d.Destination, Lane: lane}]; m != nil { // nil: the destination has just been forgotten
 				m.passed = m.passed.Plus(b.Backlog())
 				m.periods.Add(b)
 			}
@@ -137,7 +137,7 @@ func (r Raft) commitMoves(ctx context.Context, moves map[backlog.Lane]*move) err
 // commitMove advances one lane's cursor for a drop, and counts the samples that it passes as dropped. It lists their
 // periods as gaps first, so that the loss is not forgotten if the leader dies in between.
 func (r Raft) commitMove(ctx context.Context, lane backlog.Lane, m *move) error {
-	if lane.Purpose == backlog.Overtaken || !lane.IsBehindLive() { // dropping a replay or late batches opens no new gap
+	if lane.Purpose == fsm.OfOvertaken || !lane.IsBehindLive() { // dropping a replay or late batches opens no new gap
 		if err := r.ListGaps(ctx, m.periods, lane.Destination, m.reason); err != nil {
 			return err
 		}

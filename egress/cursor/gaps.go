@@ -82,9 +82,9 @@ func (f *gapFinder) observe(a *payload.Account) {
 	}
 	lost, cause := a.Lost()
 	switch f.lane.Purpose {
-	case backlog.Replay:
+	case fsm.OfReplay:
 		f.recordReplayed(a, cause == "" && a.Tally.Delivered > 0)
-	case backlog.Late:
+	case fsm.OfLate:
 		f.listRefusedLate(a)
 	default:
 		f.followInOrder(a, lost, cause)

@@ -64,7 +64,7 @@ func (l *Lanes) find(id fsm.GroupID) (backlog.Lane, *isolation) {
 	}
 	lane := backlog.TenantLane(l.Destination, id.Tenant)
 	if l.isolated[lane] == nil {
-		lane, _ = backlog.GroupLane(l.Destination, id)
+		lane = backlog.GroupLane(l.Destination, id)
 	}
 	return lane, l.isolated[lane]
 }
@@ -125,9 +125,8 @@ func (l *Lanes) Separate(id fsm.GroupID, wholeTenant bool) bool {
 	}
 	lane := backlog.TenantLane(l.Destination, id.Tenant)
 	if !wholeTenant {
-		var fits bool
-		lane, fits = backlog.GroupLane(l.Destination, id)
-		if !fits {
+		lane = backlog.GroupLane(l.Destination, id)
+		if !lane.Fits() {
 			return false
 		}
 	}
@@ -178,7 +177,7 @@ func (l *Lanes) compareWithState() (isOneNear bool) {
 		}
 	}
 	for lane, known := range l.isolated {
-		own, hasCursor := d.Tenants[lane.Key()]
+		own, hasCursor := d.Tenants[lane.Lane]
 		if !hasCursor && d.Cursor >= known.upTo {
 			delete(l.isolated, lane)
 		} else if l.Delivers(lane) {

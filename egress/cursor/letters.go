@@ -104,7 +104,7 @@ func (c *Committer) storeLetter(ctx context.Context, first payload.Letter, index
 // replay has ids of its own, because the same samples may be a dead letter already, and are counted again.
 func (c *Committer) letterID(index uint64, body []byte) string {
 	scope := []byte(c.lane.Destination)
-	if c.lane.Purpose == backlog.Replay {
+	if c.lane.Purpose == fsm.OfReplay {
 		scope = fmt.Appendf(scope, "\x00%d", c.lane.Replay(c.raft.State).Index)
 	}
 	sum := sha256.Sum256(append(binary.BigEndian.AppendUint64(append(scope, 0), index), body...))
@@ -117,9 +117,9 @@ func (r Raft) DiscardUncounted(ctx context.Context, lane backlog.Lane, at uint64
 	_, end, _ := lane.Position(r.State)
 	isUncounted := func(l *fsm.StoredLetter) bool {
 		switch lane.Purpose {
-		case backlog.Replay:
+		case fsm.OfReplay:
 			return l.AheadOfReplay
-		case backlog.Overtaken:
+		case fsm.OfOvertaken:
 			return at < l.Index && l.Index <= end
 		default:
 			return at < l.Index && r.Handles(lane, l.Group)
@@ -140,6 +140,6 @@ func (r Raft) DiscardUncounted(ctx context.Context, lane backlog.Lane, at uint64
 // delivers the group's new batches: the isolated lane of the group or its tenant if there is one, and otherwise the
 // common lane.
 func (r Raft) Handles(lane backlog.Lane, id fsm.GroupID) bool {
-	dest, _ := r.State.Destination(lane.Destination)
-	return backlog.LaneOf(&dest, id) == lane
+	dest, exists := r.State.Destination(lane.Destination)
+	return exists && dest.LaneOf(id) == lane.Lane
 }

@@ -67,7 +67,7 @@ type Ticket struct {
 func (g *Gate) NewQueue(lane backlog.Lane, h *Health) *Queue {
 	q := &Queue{
 		gate: g, health: h, isLive: lane.IsCommon(), isIsolated: lane.IsIsolated(),
-		isOvertaken: lane.Purpose == backlog.Overtaken, isLate: lane.Purpose == backlog.Late,
+		isOvertaken: lane.Purpose == fsm.OfOvertaken, isLate: lane.Purpose == fsm.OfLate,
 		most: g.pace.limits.Shards, tenants: map[string]*pause{},
 	}
 	if !q.isLive {

@@ -464,7 +464,7 @@ func (p *planner) awaitTurn(ctx context.Context, next *stretch) error {
 			return err
 		}
 	}
-	if p.Lane.Purpose == backlog.Late {
+	if p.Lane.Purpose == fsm.OfLate {
 		for _, a := range next.accounts {
 			if err := p.AwaitEarlier(ctx, a); err != nil {
 				return err

@@ -50,7 +50,7 @@ func (p *planner) endAtRecordedWindow(next *stretch) uint64 {
 	if p.Repeats.IsConfigured && p.Repeats.ConfiguredSpan == 0 {
 		return math.MaxUint64
 	}
-	for _, record := range p.Log.State.Windows(p.Lane.Destination, !p.Lane.IsCommon(), p.Lane.Key()) {
+	for _, record := range p.Log.State.Windows(p.Lane.Destination, p.Lane.Lane) {
 		switch {
 		case record.After > next.after:
 			return record.After

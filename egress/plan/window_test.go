@@ -137,7 +137,7 @@ func TestWindowOfAnySizeIsRecorded(t *testing.T) {
 			s.scrape(heavySeries(series))
 			s.start(t)
 			time.Sleep(time.Minute)
-			expect.Equal(t, "recorded windows", len(s.State.Windows(fixture.Destination, false, "")), 1)
+			expect.Equal(t, "recorded windows", len(s.State.Windows(fixture.Destination, fsm.Lane{})), 1)
 		})
 	}
 }

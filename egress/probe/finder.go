@@ -62,7 +62,7 @@ func (f *Finder) waiting() (cursor, limit uint64, isLeft func(fsm.GroupID) bool)
 	cursor, limit, _ = f.Lane.Position(f.Log.State) // first, because the command that moves it may make a lane
 	dest, _ := f.Log.State.Destination(f.Lane.Destination)
 	return cursor, limit, func(id fsm.GroupID) bool {
-		return f.Lane.IsCommon() && backlog.LaneOf(&dest, id).IsIsolated()
+		return f.Lane.IsCommon() && dest.LaneOf(id).IsIsolated()
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/highlander-io/highlander/egress/backlog"
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/egress/payload"
 	"github.com/highlander-io/highlander/egress/verdict"
@@ -75,7 +74,7 @@ func (s *Sender) holdOldest(p *part, v verdict.Verdict, a client.Answer) {
 // replay sends everything, so that it can undo a wrong age floor, and no live sample waits for late batches.
 func (s *Sender) mayHoldUnsent() bool {
 	purpose := s.Finder.Lane.Purpose
-	return purpose != backlog.Replay && purpose != backlog.Late
+	return purpose != fsm.OfReplay && purpose != fsm.OfLate
 }
 
 // hasFloat reports whether the response to r can show the edge of the window. A window may not cover native

@@ -29,7 +29,6 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
-	"github.com/highlander-io/highlander/egress/backlog"
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/egress/cursor"
 	"github.com/highlander-io/highlander/egress/flow"
@@ -324,8 +323,8 @@ func (s *Sender) addSearchFacts(p *part, a client.Answer, f *verdict.Facts) {
 	})
 	f.IsProven = proof.Holds(p.state)
 	f.IsBehindLive = s.Finder.Lane.IsBehindLive()
-	f.IsLateBatch = s.Finder.Lane.Purpose == backlog.Late
-	f.IsOwed = s.Finder.Lane.Purpose == backlog.Overtaken || f.IsLateBatch || s.Filter.HoldsAged
+	f.IsLateBatch = s.Finder.Lane.Purpose == fsm.OfLate
+	f.IsOwed = s.Finder.Lane.Purpose == fsm.OfOvertaken || f.IsLateBatch || s.Filter.HoldsAged
 }
 
 // chargeSearchBudget counts a search step against its planned request. Steps beyond splitsFree, and all steps for
@@ -440,7 +439,7 @@ func (s *Sender) settle(p *part, v verdict.Verdict, a client.Answer) {
 			continue
 		}
 		isFirst := s.Refused.Remember(c, v.Class, a, int(p.effort.splits.Load()))
-		if isFirst && !a.Reason.AboutTime() && s.Finder.Lane.Purpose != backlog.Late {
+		if isFirst && !a.Reason.AboutTime() && s.Finder.Lane.Purpose != fsm.OfLate {
 			s.Logger.Warn("destination refuses series; they are sent separately from the others, and become dead letters",
 				"job", c.Series[0].Job, "err", a.String())
 		}

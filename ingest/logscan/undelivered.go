@@ -92,22 +92,10 @@ type logRange struct {
 // laneRanges returns the range that each of a destination's cursors still has to pass.
 func laneRanges(d *fsm.Destination) []logRange {
 	ranges := []logRange{{d.Cursor, math.MaxUint64, func(k batchKind) bool { return !k.isLate }}}
-	for key, lane := range d.Tenants {
-		r := logRange{lane.Cursor, d.Cursor, func(k batchKind) bool { return !k.isLate }}
-		switch last, isOvertaken := fsm.ParseOvertakenLane(key); {
-		case isOvertaken:
-			r.last = last
-		case key == fsm.ReplayLane:
-			r.last = d.Replay.To
-			r.carries = func(batchKind) bool { return true }
-		case key == fsm.LateLane:
+	for lane, at := range d.Tenants {
+		r := logRange{at.Cursor, d.EndOf(lane), func(k batchKind) bool { return lane.Carries(k.group, k.isLate) }}
+		if lane == fsm.LateLane {
 			r.last = math.MaxUint64
-			r.carries = func(k batchKind) bool { return k.isLate }
-		default:
-			r.carries = func(k batchKind) bool {
-				own, isApart := d.LaneOf(k.group)
-				return isApart && own == key && !k.isLate
-			}
 		}
 		ranges = append(ranges, r)
 	}

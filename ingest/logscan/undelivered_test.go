@@ -61,8 +61,8 @@ func isEast(id fsm.GroupID) bool { return id == east }
 const always = "[{0 140737488355328}]"
 
 func TestEveryCursorAndHoldCounts(t *testing.T) {
-	lane := func(key string) func(*centre) {
-		return func(c *centre) { c.Tenants = map[string]fsm.TenantCursor{key: {Cursor: 100}} }
+	lane := func(key fsm.Lane) func(*centre) {
+		return func(c *centre) { c.Tenants = map[fsm.Lane]fsm.TenantCursor{key: {Cursor: 100}} }
 	}
 	hold := func(gaps ...fsm.GapRecord) func(*centre) {
 		return func(c *centre) {
@@ -70,8 +70,8 @@ func TestEveryCursorAndHoldCounts(t *testing.T) {
 			c.gaps = gaps
 		}
 	}
-	ofEast, _ := fsm.GroupLane(east)
-	ofWest, _ := fsm.GroupLane(west)
+	ofEast := fsm.GroupLane(east)
+	ofWest := fsm.GroupLane(west)
 	open := []fsm.Period{{From: 10, To: 20}}
 	for _, tt := range []struct {
 		name   string
@@ -80,7 +80,7 @@ func TestEveryCursorAndHoldCounts(t *testing.T) {
 	}{
 		{"all delivered", func(*centre) {}, "[]"},
 		{"main cursor", func(c *centre) { c.Cursor = 100 }, "[{102 19998}]"},
-		{"tenant's lane", lane(""), "[{102 19998}]"},
+		{"tenant's lane", lane(fsm.TenantLane("")), "[{102 19998}]"},
 		{"group's lane", lane(ofEast), "[{102 19998}]"},
 		{"another group's lane", lane(ofWest), "[]"},
 		{"overtaken", lane(fsm.OvertakenLane(200)), "[{102 200}]"},

@@ -235,7 +235,7 @@ func (h *adminHandler) lateRoomAt(d *fsm.Destination, id fsm.GroupID) lateRoom {
 		destination: d.Name, logLimit: uint64(limit),
 		backlog: d.WithoutReplay().Backlog.Bytes, lateBacklog: d.Tenants[fsm.LateLane].Backlog.Bytes,
 	}
-	_, room.isGroupApart = d.LaneOf(id)
+	room.isGroupApart = d.LaneOf(id).IsIsolated()
 	for _, bytes := range h.deps.State.LogUsage() {
 		room.logNeeded += bytes
 	}

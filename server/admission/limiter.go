@@ -114,9 +114,10 @@ func lowestToKeep(destinations []fsm.Destination, stuck map[string]map[string]bo
 	limit := uint64(math.MaxUint64)
 	for _, d := range destinations {
 		limit = min(limit, d.Cursor)
-		for tenant, own := range d.WithoutReplay().Tenants {
-			mayWaitForStuck := tenant == fsm.LateLane && len(stuck[d.Name]) > 0 // late batches follow their tenant's live ones
-			if !stuck[d.Name][tenant] && !mayWaitForStuck {
+		for lane, own := range d.WithoutReplay().Tenants {
+			isStuck := lane.Purpose == fsm.OfTenant && stuck[d.Name][lane.Group.Tenant]
+			mayWaitForStuck := lane == fsm.LateLane && len(stuck[d.Name]) > 0 // late batches follow their tenant's live ones
+			if !isStuck && !mayWaitForStuck {
 				limit = min(limit, own.Cursor)
 			}
 		}
@@ -142,7 +143,7 @@ func MayDropOldest(c *config.Config, destinations []fsm.Destination) bool {
 	at := uint64(math.MaxUint64)
 	for _, d := range destinations {
 		d = d.WithoutReplay() // the state itself ends a replay that has no room
-		lowest, _, _ := d.LowestCursor()
+		lowest, _ := d.LowestCursor()
 		if lowest.Backlog.Bytes == 0 || lowest.Cursor > at {
 			continue
 		}
@@ -247,7 +248,7 @@ func (l *Limiter) dropOldest(ctx context.Context, members []cluster.NodeStatus, 
 	limit := uint64(math.MaxUint64)
 	for _, d := range l.deps.State.Destinations() {
 		d = d.WithoutReplay()
-		if lowest, _, _ := d.LowestCursor(); !l.deps.Config().DropsOldest(d.Name) {
+		if lowest, _ := d.LowestCursor(); !l.deps.Config().DropsOldest(d.Name) {
 			limit = min(limit, lowest.Cursor)
 		}
 	}

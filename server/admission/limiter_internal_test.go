@@ -133,7 +133,7 @@ func TestRefusedTenantIsChargedForTheLog(t *testing.T) {
 	r.write(other, size, true)
 	r.apply(expect.Value(fsm.Encode(&fsm.CursorMove{
 		Destination: "lts", From: 2, To: r.deps.State.Applied(), Time: r.now.UnixMilli(), Entries: 1, Samples: 1, Bytes: size, Delivered: 1,
-		Deferred: map[string]fsm.Backlog{"refused": {Entries: 1, Samples: 1, Bytes: size}},
+		Deferred: map[fsm.Lane]fsm.Backlog{fsm.TenantLane("refused"): {Entries: 1, Samples: 1, Bytes: size}},
 	})))
 	expect.Equal(t, "the refused tenant is rejected", r.isRejected(refused), true)
 	expect.Equal(t, "another tenant is rejected", r.isRejected(other), false)
@@ -150,10 +150,10 @@ func TestMetadataIsNoOtherUserOfTheLog(t *testing.T) {
 }
 
 func TestLateBatchesDoNotKeepTheBacklogOfAStuckTenant(t *testing.T) {
-	destinations := []fsm.Destination{{Name: "lts", Cursor: 90, Tenants: map[string]fsm.TenantCursor{
-		"refused": {Cursor: 10}, fsm.LateLane: {Cursor: 10}, "behind": {Cursor: 70},
+	destinations := []fsm.Destination{{Name: "lts", Cursor: 90, Tenants: map[fsm.Lane]fsm.TenantCursor{
+		fsm.TenantLane("refused"): {Cursor: 10}, fsm.LateLane: {Cursor: 10}, fsm.TenantLane("behind"): {Cursor: 70},
 	}}}
 	expect.Equal(t, "with a stuck tenant", lowestToKeep(destinations, map[string]map[string]bool{"lts": {"refused": true}}), 70)
-	delete(destinations[0].Tenants, "refused")
+	delete(destinations[0].Tenants, fsm.TenantLane("refused"))
 	expect.Equal(t, "without one", lowestToKeep(destinations, nil), 10)
 }

@@ -40,7 +40,7 @@ func (n *node) passAt(destination string, batches uint64) {
 func newNodeWithEveryKind(t *testing.T) *node {
 	n := foundNode(t)
 	edge := fsm.GroupID{Name: "edge"}
-	edgeLane, _ := fsm.GroupLane(edge)
+	edgeLane := fsm.GroupLane(edge)
 	one := fsm.Backlog{Entries: 1, Samples: 10, Bytes: 8}
 	n.apply(&fsm.Retention{MaxBytes: 1 << 30, Duration: time.Hour.Milliseconds()})
 	for _, name := range append(destinations, "gone") {
@@ -62,9 +62,9 @@ func newNodeWithEveryKind(t *testing.T) *node {
 	n.apply(&fsm.TenantOp{Tenant: "team", Header: "Thanos-Tenant"})
 	n.send(team, "t", 1)
 	n.send(prod, "a", 1)
-	n.pass(1, func(m *fsm.CursorMove) { m.Deferred = map[string]fsm.Backlog{"team": one} })
+	n.pass(1, func(m *fsm.CursorMove) { m.Deferred = map[fsm.Lane]fsm.Backlog{fsm.TenantLane("team"): one} })
 	n.send(edge, "e", 1)
-	n.pass(0, func(m *fsm.CursorMove) { m.Deferred = map[string]fsm.Backlog{edgeLane: one} })
+	n.pass(0, func(m *fsm.CursorMove) { m.Deferred = map[fsm.Lane]fsm.Backlog{edgeLane: one} })
 	remote, _ := n.state.Destination("remote")
 	n.apply(&fsm.WindowProgress{Destination: "remote", Window: fsm.Window{After: remote.Cursor, To: n.last(), Sum: 1}})
 	n.apply(&fsm.Overtake{Destination: "remote", From: remote.Cursor})
@@ -83,7 +83,7 @@ func newNodeWithEveryKind(t *testing.T) *node {
 	n.apply(&fsm.StandbyCounts{Origin: "n1", Seq: 2, Groups: []fsm.GroupStandbyCounts{{Group: prod}}})
 	n.apply(&fsm.GapWatch{Group: prod, Interval: 15_000})
 	n.apply(&fsm.LateBatch{Destination: "lts", Batch: fsm.Batch{Group: prod, Part: 1, Parts: 1, Protocol: 1}})
-	n.apply(&fsm.CursorMove{Destination: "lts", Apart: true, Tenant: fsm.LateLane, From: n.last() - 1, To: n.last(), Entries: 1})
+	n.apply(&fsm.CursorMove{Destination: "lts", Lane: fsm.LateLane, From: n.last() - 1, To: n.last(), Entries: 1})
 	n.apply(&fsm.ClusterOp{FeatureLevel: fsm.Level7, Time: 1})
 	n.apply(&fsm.LeaseOp{Run: "r", Groups: []fsm.GroupID{prod}})
 	n.apply(&fsm.GapAttempts{Gap: 1, Count: 1, Reason: "failed"})

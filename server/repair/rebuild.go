@@ -163,7 +163,7 @@ func (b *builder) writeDestinations() {
 // about to pass. It omits the dead letters of batches that will be sent again.
 func (b *builder) writeLetters(c *cursor, index uint64) {
 	for _, l := range b.old.state.DeadLetters() {
-		if l.Destination == c.old.Name && c.hasPassed(l.Group, l.Index) {
+		if l.Destination == c.old.Name && c.debts.HasPassed(l.Group, l.Index) {
 			l.Index = index
 			b.require(&l.DeadLetter)
 			c.letters, c.next.To = c.letters+l.Samples, index
@@ -214,17 +214,17 @@ func (b *builder) passBatch(c *cursor, index uint64, batch *fsm.Batch) {
 	if index > c.old.Cursor {
 		return
 	}
-	key, _ := c.old.LaneOf(batch.Group)
-	isOwed := !c.hasPassed(batch.Group, index)
+	lane := c.old.LaneOf(batch.Group)
+	isOwed := !c.debts.HasPassed(batch.Group, index)
 	isHeld := c.isHeld(index)
-	if isOwed && !c.apart[key] || isHeld != c.inHold {
+	if isOwed && !c.apart[lane] || isHeld != c.inHold {
 		b.moveCursor(c) // a lane and a hold begin where their command does
 	}
 	samples, move := batch.Counts.Samples(), &c.next
 	c.inHold, move.To = isHeld, b.last
 	if isOwed {
-		c.apart[key] = true
-		move.Deferred[key] = move.Deferred[key].Plus(fsm.Backlog{Entries: 1, Samples: samples, Bytes: uint64(len(batch.Body))})
+		c.apart[lane] = true
+		move.Deferred[lane] = move.Deferred[lane].Plus(fsm.Backlog{Entries: 1, Samples: samples, Bytes: uint64(len(batch.Body))})
 		return
 	}
 	held := c.takeHeld(index, samples)
@@ -250,7 +250,7 @@ func (b *builder) moveCursor(c *cursor) {
 // newMove returns an empty cursor move that starts at the index at.
 func newMove(destination string, at uint64) fsm.CursorMove {
 	return fsm.CursorMove{
-		Destination: destination, From: at, To: at, Deferred: map[string]fsm.Backlog{}, Dropped: map[string]uint64{},
+		Destination: destination, From: at, To: at, Deferred: map[fsm.Lane]fsm.Backlog{}, Dropped: map[string]uint64{},
 	}
 }
 
@@ -306,31 +306,26 @@ func (b *builder) introduce(id fsm.GroupID, source string) {
 
 // cursor advances a destination's cursor through the new log, up to the position that the old state recorded.
 type cursor struct {
-	old     fsm.Destination // with the indexes of the old log
-	next    fsm.CursorMove  // passes the batches since the last command
-	inHold  bool            // the batches of next are within a hold
-	apart   map[string]bool // keys of the lanes that have begun
-	letters uint64          // samples of dead letters that no command has counted yet
+	old     fsm.Destination   // with the indexes of the old log
+	debts   fsm.Debts         // of old
+	next    fsm.CursorMove    // passes the batches since the last command
+	inHold  bool              // the batches of next are within a hold
+	apart   map[fsm.Lane]bool // the lanes that have begun
+	letters uint64            // samples of dead letters that no command has counted yet
 }
 
 // newCursor returns the cursor with which the rebuild restores the progress of a destination. old is the destination in
 // the old state, and registered is the index of the entry that registers it in the new log, where the cursor starts. A
 // running replay is left out.
 func newCursor(old *fsm.Destination, registered uint64) *cursor {
-	c := &cursor{old: old.WithoutReplay(), next: newMove(old.Name, registered), apart: map[string]bool{}}
+	c := &cursor{old: old.WithoutReplay(), next: newMove(old.Name, registered), apart: map[fsm.Lane]bool{}}
 	c.old.Holds = slices.Clone(old.Holds)
 	// The new log delivers in order from the first overtaken part on, so the samples that overtook it are sent again.
 	for _, part := range old.Overtaken() {
 		c.old.Cursor = min(c.old.Cursor, part.Cursor)
 	}
+	c.debts = c.old.Debts()
 	return c
-}
-
-// hasPassed reports whether the destination had finished with a batch of the old log. If the batch's group had a lane,
-// that lane must have passed it too.
-func (c *cursor) hasPassed(group fsm.GroupID, index uint64) bool {
-	key, _ := c.old.LaneOf(group)
-	return index <= min(c.old.Cursor, c.old.CursorOf(key))
 }
 
 // isHeld reports whether the batch at this index of the old log is within a hold, so that the new log must keep it for

@@ -89,10 +89,10 @@ func newNode(t *testing.T, snapshotAfter uint64) *node {
 		n.send(team, "t", 1)
 		n.send(prod, "b", 2)
 		n.pass(1, func(m *fsm.CursorMove) {
-			m.Deferred = map[string]fsm.Backlog{"team": {Entries: 1, Samples: 10, Bytes: 8}}
+			m.Deferred = map[fsm.Lane]fsm.Backlog{fsm.TenantLane("team"): {Entries: 1, Samples: 10, Bytes: 8}}
 		})
 	}
-	n.pass(1, func(m *fsm.CursorMove) { m.Apart, m.Tenant, m.From, m.To = true, "team", 12, 18 })
+	n.pass(1, func(m *fsm.CursorMove) { m.Lane, m.From, m.To = fsm.TenantLane("team"), 12, 18 })
 	n.apply(&fsm.SourceOp{Op: fsm.OpPin, Group: prod, Source: "b"})
 	n.send(prod, "b", 2)
 	n.send(team, "t", 1)
@@ -149,9 +149,9 @@ func (n *node) waiting(destination string) map[string]bool {
 	bodies := map[string]bool{}
 	for _, e := range n.entries[1:] {
 		b, err := fsm.DecodeBatch(e.Data)
-		key, _ := d.LaneOf(b.Group)
+		lane := d.LaneOf(b.Group)
 		isOvertaken := slices.ContainsFunc(d.Overtaken(), func(p fsm.OvertakenPart) bool { return p.Cursor < e.Index && e.Index <= p.To })
-		if err == nil && !n.state.NotAccepted(e.Index) && (e.Index > d.CursorOf(key) || isOvertaken) {
+		if err == nil && !n.state.NotAccepted(e.Index) && (e.Index > d.CursorOf(lane) || isOvertaken) {
 			bodies[string(b.Body)] = true
 		}
 	}

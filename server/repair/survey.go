@@ -267,7 +267,7 @@ type progress struct {
 // estimate the loss. If the command moves a lane (Apart) or defers batches to one, the main cursor no longer shows what
 // was delivered, so the destination's later commands are ignored.
 func (s *survey) recordMove(d *fsm.Destination, move *fsm.CursorMove) {
-	if move.Apart || len(move.Deferred) > 0 {
+	if !move.Lane.IsCommon() || len(move.Deferred) > 0 {
 		s.recordLane(d)
 		return
 	}
@@ -284,7 +284,7 @@ func (s *survey) recordLane(d *fsm.Destination) { s.reached[d.Name] = progress{h
 // no samples. Cursor commands after a lost entry count only if the destination has no lanes, because its main cursor
 // may have left batches to a lane.
 func (s *survey) deliveredTo(d *fsm.Destination) uint64 {
-	lowest, _, _ := d.LowestCursor()
+	lowest, _ := d.LowestCursor()
 	if r := s.reached[d.Name]; !r.hasLanes && len(d.Tenants) == 0 {
 		return max(lowest.Cursor, r.cursor)
 	}

@@ -21,7 +21,7 @@ func (r *Reporter) oldestWaitingSample(d *fsm.Destination) time.Time {
 	if d.Backlog.Samples == 0 {
 		return time.Time{}
 	}
-	lowest, _, _ := d.LowestCursor()
+	lowest, _ := d.LowestCursor()
 	reader := r.deps.Log.Reader(lowest.Cursor + 1)
 	defer reader.Close()
 	for {

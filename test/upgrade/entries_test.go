@@ -52,12 +52,18 @@ func listFields(v reflect.Value, path string, fields map[string]string) {
 	switch {
 	case v.Kind() == reflect.Pointer && !v.IsNil():
 		listFields(v.Elem(), path, fields)
+	case v.Type() == reflect.TypeFor[fsm.Lane](): // the releases have a flag and a key
+		lane, _ := reflect.TypeAssert[fsm.Lane](v)
+		fields[".Apart"], fields[".Tenant"], fields[".Lane"] = fmt.Sprint(!lane.IsCommon()), lane.StoredKey(), lane.StoredKey()
 	case v.Kind() == reflect.Struct:
 		for field, value := range v.Fields() {
 			listFields(value, path+"."+field.Name, fields)
 		}
 	case v.Kind() == reflect.Map:
 		for key, value := range v.Seq2() {
+			if lane, isLane := reflect.TypeAssert[fsm.Lane](key); isLane {
+				key = reflect.ValueOf(lane.StoredKey())
+			}
 			listFields(value, fmt.Sprintf("%s[%s]", path, key), fields)
 		}
 	case v.Kind() == reflect.Slice && v.Type().Elem().Kind() != reflect.Uint8:

@@ -56,7 +56,7 @@ func (w *world) change(how way, text string, edit edit) {
 		return
 	}
 	for _, d := range c.state.Load().Destinations() {
-		lowest, _, _ := d.LowestCursor()
+		lowest, _ := d.LowestCursor()
 		next.cursors[d.Name] = lowest.Cursor
 	}
 	if how == byReload {

@@ -171,7 +171,7 @@ func (o *outcome) isOutOfOrderInLog(s *series, p point) bool {
 // isStranded reports whether a sample is in the backlog of a name that is no longer configured, which the status shows.
 func (o *outcome) isStranded(d delivery) bool {
 	state := o.destinations[d.name]
-	lowest, _, _ := state.LowestCursor()
+	lowest, _ := state.LowestCursor()
 	isConfigured := slices.ContainsFunc(o.inForce(), func(e entry) bool { return e.name == d.name })
 	return !isConfigured && lowest.Cursor < d.logged.index
 }

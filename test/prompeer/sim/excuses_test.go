@@ -622,7 +622,7 @@ func (v *view) waitsForFailingGroup() bool {
 	if v.lasting != lastsGroup {
 		return false
 	}
-	_, hasCursor := v.countersAtEnd.Tenants[v.group.id.Tenant]
+	_, hasCursor := v.countersAtEnd.Tenants[fsm.TenantLane(v.group.id.Tenant)]
 	if hasCursor && v.happened(eventHeadDown, v.calm-time.Minute, v.end) {
 		return true
 	}
