@@ -2,7 +2,10 @@ package egress_test
 
 import (
 	"fmt"
+	"maps"
+	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -223,10 +226,32 @@ func TestRepeatedCustomBucketsAreNotOfferedBucketByBucket(t *testing.T) {
 	})
 }
 
+// inOrderByBucket is a storage without a window that stores all or nothing, and tells buckets apart.
+func inOrderByBucket() func(*write) answer {
+	newest := map[string]int{}
+	return func(w *write) answer {
+		got := contents{}
+		got.accept(w)
+		next := maps.Clone(newest)
+		for series, samples := range got {
+			for _, sample := range samples {
+				_, text, _ := strings.Cut(sample, "@")
+				at := expect.Value(strconv.Atoi(text))
+				if at < next[series] {
+					return answer{status: http.StatusBadRequest, body: "out of order sample"}
+				}
+				next[series] = at
+			}
+		}
+		newest = next
+		return ok
+	}
+}
+
 // Prometheus 2 has written le="1", so the storage takes le="1.0" for a new series.
 func TestBucketsWithAnotherSpellingAreNotOfferedOneByOne(t *testing.T) {
 	run(t, "", func(t *testing.T) {
-		c, s := newRig(t, likePrometheus)
+		c, s := newRig(t, inOrderByBucket())
 		c.lead(c.egress(to("lts")))
 		var classic, custom []prompb.TimeSeries
 		for _, name := range names("h", 100) {
@@ -240,7 +265,7 @@ func TestBucketsWithAnotherSpellingAreNotOfferedOneByOne(t *testing.T) {
 		before := s.requests()
 		c.writeAs(wire.V2, custom...)
 		c.drained(t, "lts")
-		expect.Equal(t, "the batch, 8 probes, and 4 series of 2 histograms", s.requests()-before, 1+8+2*4)
+		expect.Equal(t, "the batch, 8 probes, and 4 series of 16 histograms", s.requests()-before, 1+8+16*4)
 	})
 }
 

@@ -13,10 +13,13 @@ import (
 // before this lane knew of any custom buckets. A storage without an out-of-order window that stores all or nothing now
 // refuses the converted histogram for its _sum. It accepts the next one, after which the classic buckets are too late.
 
-// fruitlessMax is how many histograms in a row may be refused in _sum, _count and +Inf before the others of a planned
-// request are taken for repeats too. After an election, they usually are. The other buckets show nothing, because the
-// storage may have them with another spelling of le.
-const fruitlessMax = 2
+// After an election, refused histograms are usually repeats. So the offer ends for a planned request once two in a row are
+// refused in all their series, or 16 in their totals. The other buckets show less, because the storage may have them with
+// another spelling of le.
+const (
+	fruitlessMax     = 16
+	fruitlessIfWhole = fruitlessMax / 2
+)
 
 // offerClassicSeries sends each classic series of a converted histogram separately, if verdict v is about to drop that
 // histogram as out of order. The histogram still counts as dropped, because the storage has refused a part of it.
@@ -38,9 +41,12 @@ func (s *Sender) offerClassicSeries(ctx context.Context, p *part, v verdict.Verd
 		if err != nil {
 			return err
 		}
-		if slices.ContainsFunc(answers[:len(singles.Totals)], func(a client.Answer) bool { return a.Outcome == client.Delivered }) {
+		switch first := slices.IndexFunc(answers, func(a client.Answer) bool { return a.Outcome == client.Delivered }); {
+		case first < 0:
+			p.effort.fruitless.Add(fruitlessIfWhole)
+		case first < len(singles.Totals):
 			p.effort.fruitless.Store(0)
-		} else {
+		default:
 			p.effort.fruitless.Add(1)
 		}
 	}
