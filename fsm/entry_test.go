@@ -94,8 +94,7 @@ func TestLateBatchesFollowRenames(t *testing.T) {
 	renamed.FormerName = "lts"
 	m.configure(2, renamed)
 	isForNew := func(named string, index uint64) bool {
-		late := &fsm.LateBatch{Destination: named}
-		m.FollowRenames(late, index)
+		late := &fsm.LateBatch{Destination: m.PresentName(named, index)}
 		return late.IsFor("new")
 	}
 	expect.Equal(t, "before the rename", [...]bool{isForNew("lts", m.index-1), isForNew("new", m.index-1), isForNew("", m.index-1)}, [...]bool{true, false, true})

@@ -1,6 +1,6 @@
 package fsm
 
-// rename is kept because a late batch in the log may name its destination.
+// rename is kept because late batches and cursor commands in the log name their destination.
 type rename struct {
 	index    uint64
 	from, to string
@@ -61,17 +61,18 @@ func moveKey[V *Destination | DeliveryHistory | Verification | Proof](m map[stri
 // nobody is a name that no destination can have.
 const nobody = "\x00"
 
-// FollowRenames changes the destination of the late batch at an index to the name that it has now.
-func (f *FSM) FollowRenames(l *LateBatch, index uint64) {
+// PresentName returns the name that a destination has now, given the one that the entry at an index has for it.
+func (f *FSM) PresentName(name string, index uint64) string {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	for _, r := range f.state.renames {
 		switch {
 		case r.index < index:
-		case r.from == l.Destination:
-			l.Destination = r.to
-		case r.to == l.Destination: // the batch was for a destination that has been forgotten
-			l.Destination = nobody
+		case r.from == name:
+			name = r.to
+		case r.to == name: // the entry is about a destination that has been forgotten
+			name = nobody
 		}
 	}
+	return name
 }

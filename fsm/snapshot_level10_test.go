@@ -40,6 +40,6 @@ func TestGoldenSnapshotOfLevel10(t *testing.T) {
 	expect.Equal(t, "a copy holds the log", f.CopyHold(prod).From > 0, true)
 	expect.Equal(t, "changes", len(f.Changes()), 2)
 	late := &fsm.LateBatch{Destination: "shop"}
-	f.FollowRenames(late, 1)
+	late.Destination = f.PresentName(late.Destination, 1)
 	expect.Equal(t, "name after the rename", late.Destination, "store")
 }

@@ -195,7 +195,7 @@ func (r *Reader) readLate(entry []byte) error {
 		return fmt.Errorf("want a late batch, got %T", command)
 	}
 	b := &r.last
-	r.state.FollowRenames(late, b.Index)
+	late.Destination = r.state.PresentName(late.Destination, b.Index)
 	b.Batch = late.Batch
 	b.Late = late
 	b.Kind = LateOfOthers
@@ -257,7 +257,7 @@ func (l Log) cursorMoves(ctx context.Context, after uint64) iter.Seq[*fsm.Cursor
 		entries := l.Entries.Reader(after + 1)
 		defer entries.Close()
 		for end := l.State.Applied(); ctx.Err() == nil; {
-			_, entry, err := entries.Next(end)
+			index, entry, err := entries.Next(end)
 			if err != nil {
 				return
 			}
@@ -265,7 +265,11 @@ func (l Log) cursorMoves(ctx context.Context, after uint64) iter.Seq[*fsm.Cursor
 				continue
 			}
 			_, command, _ := fsm.Decode(entry)
-			if move, isMove := command.(*fsm.CursorMove); isMove && !yield(move) {
+			move, isMove := command.(*fsm.CursorMove)
+			if !isMove {
+				continue
+			}
+			if move.Destination = l.State.PresentName(move.Destination, index); !yield(move) {
 				return
 			}
 		}

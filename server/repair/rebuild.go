@@ -397,7 +397,7 @@ func (b *builder) keepLate(index uint64, entry []byte) {
 		if err != nil || !isLate {
 			return
 		}
-		if b.old.state.FollowRenames(late, index); late.IsFor(c.old.Name) {
+		if late.Destination = b.old.state.PresentName(late.Destination, index); late.IsFor(c.old.Name) {
 			late.Destination = c.old.Name
 			late.RequestID = fsm.RequestID{} // the copy for another destination must not count as a duplicate
 			late.Closes = nil                // writeGaps restores the gap, which already accounts for this batch
