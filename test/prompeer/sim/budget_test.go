@@ -64,7 +64,7 @@ const (
 	rowAnyException = "any exception"
 	rowAnyKnown     = "any known fault"
 	rowFailed       = "failed"
-	rowFaulty       = "failed, or a known fault of the sources"
+	rowFaulty       = "failed, or a known fault"
 )
 
 func (t *tally) add(o *outcome, shown []string, hasFailed bool) {
@@ -81,8 +81,7 @@ func (t *tally) add(o *outcome, shown []string, hasFailed bool) {
 	if hasFailed {
 		names = append(names, rowFailed)
 	}
-	// Worlds change their destinations in an outage far more often than sites do, so those faults would dominate the rate.
-	if hasFailed || slices.ContainsFunc(known, func(k knownFault) bool { return slices.Contains(shown, k.name) }) {
+	if hasFailed || len(shown) > 0 {
 		names = append(names, rowFaulty)
 	}
 	t.mu.Lock()

@@ -28,7 +28,7 @@ type way string
 const (
 	byReload    way = "a reload"
 	byRestart   way = "a restart"
-	byEmptyDisk way = "a new leader with an empty disk"
+	byEmptyDisk way = "a new leader with an empty disk" // unlike a restart, the former one does not stop in order
 )
 
 // version is a configuration that has been in force.
