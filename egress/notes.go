@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/egress/backlog"
+	"github.com/highlander-io/highlander/egress/moved"
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -18,6 +19,14 @@ type Note struct {
 	TenantChanged int64 // in Unix milliseconds; 0 if it never has
 	// Before has the rules that it had when each other destination was added, if they have changed since.
 	Before map[string]string
+}
+
+// NotedRules returns write_relabel_configs in JSON as the rules of a Note, or "" if they cannot be read.
+func NotedRules(saved []byte) string {
+	if rules := moved.Decode(string(saved)); rules != nil {
+		return moved.Encode(rules.Configs)
+	}
+	return ""
 }
 
 // addedWithin is how much later than the time of a registration a batch that precedes it in the log may be.

@@ -1,13 +1,11 @@
 package server
 
 import (
-	"encoding/json"
 	"log/slog"
 	"time"
 
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
-	"github.com/highlander-io/highlander/egress/moved"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/server/datadir"
 )
@@ -32,13 +30,13 @@ func readNotes(c *config.Config, list []egress.Destination, now time.Time, logge
 		}
 		saved, hasRules := rules[d.Name]
 		if hasRules {
-			note.Rules = readRules(saved.Current)
+			note.Rules = egress.NotedRules(saved.Current)
 			if saved.Account != c.AccountHashOf1130(&d.RemoteWrite) {
 				note.Account = formerAccount
 			}
 		}
 		for other, before := range saved.Before {
-			note.Before[other] = readRules(before)
+			note.Before[other] = egress.NotedRules(before)
 		}
 		if hasTenant || hasRules {
 			notes[d.Name] = note
@@ -49,13 +47,6 @@ func readNotes(c *config.Config, list []egress.Destination, now time.Time, logge
 
 // formerAccount stands for an account that the configuration no longer has.
 const formerAccount = "former"
-
-func readRules(saved json.RawMessage) string {
-	if rules := moved.Decode(string(saved)); rules != nil {
-		return moved.Encode(rules.Configs)
-	}
-	return ""
-}
 
 // tenantChangedAt returns when a destination got another tenant, in Unix milliseconds, or 0.
 func tenantChangedAt(state *fsm.FSM, notes map[string]egress.Note, now func() time.Time) func(string) int64 {
