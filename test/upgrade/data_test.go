@@ -168,9 +168,7 @@ func startWrongReleases(t *testing.T, triesOldRelease bool) {
 		n.Start().WaitEnd()
 	}
 	n.Program = ""
-	n.Start().WaitReady()
-	s.WaitDrained("lts")
-	n.Stop()
+	n.Start().WaitReady().Stop()
 
 	n.Program = harness.ReleaseBinary(t, harness.Release010)
 	n.Start().WaitEnd()
@@ -187,7 +185,9 @@ func TestRecordedTenantsOfAReleaseShowOnlyRealChanges(t *testing.T) {
 	lts := s.Storage.Destination()
 	lts["headers"] = harness.Map{"X-Scope-OrgID": "other"}
 	n.Config["remote_write"].([]harness.Map)[0] = lts
-	n.Start().WaitReady().Stop()
+	n.Start().WaitReady()
+	s.WaitDrained("lts") // delivery begins after the import
+	n.Stop()
 	var changed []string
 	for line := range strings.Lines(n.Must("wal", "dump", "--output", "json")) {
 		var entry struct {
