@@ -110,8 +110,12 @@ func (e *Egress) recordDestinations(ctx context.Context, targets map[string]*tar
 		e.registerURLs(ctx, targets, isHeldBack)
 		return nil
 	}
-	err := e.importNotes(ctx, targets)
+	var err error
 	r := e.readRegistry()
+	if e.hasNotesToImport(r) {
+		err = e.importNotes(ctx, targets)
+		r = e.readRegistry()
+	}
 	c := r.compare(targets, isHeldBack)
 	unrecorded = map[string]bool{}
 	for i := range c.Destinations {
@@ -177,7 +181,7 @@ func (e *Egress) commitEntries(ctx context.Context, c *fsm.Configure, targets ma
 }
 
 // commitOnce gives up after registerWithin.
-func (e *Egress) commitOnce(ctx context.Context, c *fsm.Configure) error {
+func (e *Egress) commitOnce[C *fsm.Configure | *fsm.DestinationOp](ctx context.Context, c C) error {
 	once, cancel := context.WithTimeout(ctx, registerWithin)
 	defer cancel()
 	return e.raft.Commit(once, c)
@@ -191,9 +195,7 @@ func (e *Egress) registerURLs(ctx context.Context, targets map[string]*target, i
 		if d := r[name]; d != nil && (d.URL == url || isHeldBack(d)) {
 			continue
 		}
-		once, cancel := context.WithTimeout(ctx, registerWithin)
-		err := e.raft.Commit(once, &fsm.DestinationOp{Op: fsm.OpRegister, Name: name, URL: url, Time: e.options.Now().UnixMilli()})
-		cancel()
+		err := e.commitOnce(ctx, &fsm.DestinationOp{Op: fsm.OpRegister, Name: name, URL: url, Time: e.options.Now().UnixMilli()})
 		if ctx.Err() != nil {
 			return
 		}

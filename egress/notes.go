@@ -32,6 +32,16 @@ func NotedRules(saved []byte) string {
 // addedWithin is how much later than the time of a registration a batch that precedes it in the log may be.
 const addedWithin = 2 * time.Second
 
+// hasNotesToImport reports whether a destination has a note, and no entry in the state.
+func (e *Egress) hasNotesToImport(r registry) bool {
+	for name := range e.options.Notes {
+		if d := r[name]; d != nil && d.Entry.IsZero() {
+			return true
+		}
+	}
+	return false
+}
+
 // importNotes moves the notes into the state.
 func (e *Egress) importNotes(ctx context.Context, targets map[string]*target) error {
 	for _, change := range e.notedChanges(ctx, targets) {

@@ -13,9 +13,9 @@ import (
 // before this lane knew of any custom buckets. A storage without an out-of-order window that stores all or nothing now
 // refuses the converted histogram for its _sum. It accepts the next one, after which the classic buckets are too late.
 
-// After an election, refused histograms are usually repeats. So the offer ends for a planned request once two in a row are
-// refused in all their series, or 16 in their totals. The other buckets show less, because the storage may have them with
-// another spelling of le.
+// After an election, refused histograms are usually repeats. So the offer ends for a planned request after 16 histograms
+// in a row whose totals are refused. One that is refused in all its series counts as eight. The other buckets show less,
+// because the storage may have them with another spelling of le.
 const (
 	fruitlessMax     = 16
 	fruitlessIfWhole = fruitlessMax / 2
