@@ -83,11 +83,12 @@ func (o *outcome) checkArrived(id int) {
 			}
 			for _, p := range o.logged[key] {
 				d := delivery{route: o.routeOf(id, g, s, p), origin: origin{group: g, series: s}, logged: p}
+				endsCustomBuckets := s.form == customForm && value.IsStaleNaN(p.value)
 				switch {
 				case !d.isOwed || o.hasArrived(d, partKeys) || o.isStranded(d) || o.isListedAsMoved(d):
-				case o.mayBeRefused(d):
+				case o.mayBeRefused(d) && (!endsCustomBuckets || !o.isStoredUnconverted(d)):
 					refused[d.name] = append(refused[d.name], d)
-				case s.form == customForm && value.IsStaleNaN(p.value):
+				case endsCustomBuckets:
 					o.blameDelivery(d, o.excuseForUnendedForm(d), kindUnendedForm, "%s: %s at %v", d.name, key, momentOf(p.time))
 				default:
 					o.blameDelivery(d, excuseIf(o.isFilledInOtherForm(d), standIn), kindAccountLacks, "%s does not deliver %s at %v to %v; %+v",
@@ -122,6 +123,13 @@ func (o *outcome) hasArrived(d delivery, partKeys []string) bool {
 		return isConverted && has(d.series.key, d.logged.point)
 	}
 	return isConverted || !d.mustConvert && has(d.series.key, d.logged.point)
+}
+
+// isStoredUnconverted reports whether one of the sample's places has it under its own name, so that it was not refused.
+func (o *outcome) isStoredUnconverted(d delivery) bool {
+	return slices.ContainsFunc(d.places, func(at place) bool {
+		return hasPoint(o.accounts.stored[address{at, d.series.key}], d.logged.point)
+	})
 }
 
 // isFilledInOtherForm reports whether a sample is a stale marker of a classic series, while a fill has replaced the marker
