@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/highlander-io/highlander/test/expect"
@@ -54,19 +55,21 @@ func worldsFrom(seed uint64, kind string) tests {
 }
 
 func TestMutations(t *testing.T) {
-	hasPassed := map[tests]bool{}
+	// Compiling and linking one mutation mostly uses one core, so they run in parallel.
+	unchanged := map[tests]func() (string, bool){}
+	for _, m := range mutations {
+		unchanged[m.caughtBy] = sync.OnceValues(func() (string, bool) { return m.caughtBy.run(t) })
+	}
 	for _, m := range mutations {
 		t.Run(m.name, func(t *testing.T) {
+			t.Parallel()
 			overlay := m.writeOverlay(t)
 			if !*mutate {
 				return // `make test-integration` only keeps the list in step with the code
 			}
 			// A test that fails anyway would seem to catch everything.
-			if !hasPassed[m.caughtBy] {
-				if output, isPassed := m.caughtBy.run(t); !isPassed {
-					t.Fatalf("%v fail without the mutation:\n%s", m.caughtBy, output)
-				}
-				hasPassed[m.caughtBy] = true
+			if output, isPassed := unchanged[m.caughtBy](); !isPassed {
+				t.Fatalf("%v fail without the mutation:\n%s", m.caughtBy, output)
 			}
 			output, isPassed := m.caughtBy.run(t, "-overlay", overlay)
 			switch {
@@ -100,7 +103,7 @@ func (m mutation) writeOverlay(t *testing.T) string {
 }
 
 func (s tests) run(t *testing.T, flags ...string) (output string, isPassed bool) {
-	args := append([]string{"test", "-count=1", "-vet=off", "-failfast", "-timeout=3m", "-run", s.pattern}, flags...)
+	args := append([]string{"test", "-count=1", "-vet=off", "-failfast", "-timeout=3m", "-ldflags=-s -w", "-run", s.pattern}, flags...)
 	if s.search.kind != "" {
 		args = append(args, "-seeds=3", fmt.Sprint("-first-seed=", s.search.seed), "-find="+s.search.kind)
 	}
@@ -108,7 +111,7 @@ func (s tests) run(t *testing.T, flags ...string) (output string, isPassed bool)
 	command.Dir = filepath.Join(harness.Root(), s.dir)
 	text, err := command.CombinedOutput()
 	if exit := (*exec.ExitError)(nil); err != nil && !errors.As(err, &exit) {
-		t.Fatal(err)
+		return err.Error(), false
 	}
 	return string(text), err == nil
 }
