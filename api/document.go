@@ -290,7 +290,7 @@ type DestinationStatus struct {
 	Name    string    `json:"name"`
 	URL     string    `json:"url"`
 	State   string    `json:"state"`          // up, retrying, blocked, paused
-	Since   time.Time `json:"since,omitzero"` // when State began; absent if the leader cannot be asked
+	Since   time.Time `json:"since,omitzero"` // when State or the cause of Error began; absent if the leader cannot be asked
 	Cursor  uint64    `json:"cursor"`
 	Error   string    `json:"error"`
 	Backlog Backlog   `json:"backlog"`

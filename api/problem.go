@@ -31,6 +31,8 @@ type Problem struct {
 	Subject string `json:"subject,omitempty"`
 	// Effect says why a problem is critical. It is empty for a warning.
 	Effect string `json:"effect,omitempty"`
+	// Reason tells apart the causes that a problem can have one after the other. Each of them has its own Since.
+	Reason string `json:"reason,omitempty"`
 	// Retried is set for rejected requests whose sender keeps its samples.
 	Retried bool `json:"retried,omitempty"`
 	// Cause is equal for the problems of one kind that may be shown as one, and has no other meaning. A problem without

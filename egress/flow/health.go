@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"maps"
 	"math"
+	"regexp"
 	"slices"
 	"sync"
 	"time"
@@ -24,10 +25,27 @@ const (
 // Report is the health of a lane as the status shows it.
 type Report struct {
 	State, Why    string
-	Since         time.Time
-	IsTried       bool // a request with samples has been accepted, or has failed
-	IsAboutTenant bool // the last failure says that the destination refuses or limits the tenant
-	FailedAlone   int  // failures since the last success, counting only those after the destination accepted another lane's request
+	Since         time.Time // when the state began or, while it is failing, its present cause; see RefusalStatus
+	FailingSince  time.Time // the first failure since the lane last worked; zero unless it is failing
+	IsTried       bool      // a request with samples has been accepted, or has failed
+	IsAboutTenant bool      // the last failure says that the destination refuses or limits the tenant
+	FailedAlone   int       // failures since the last success, counting only those after the destination accepted another lane's request
+}
+
+// IsFailure reports whether a state is Retrying or Blocked.
+func IsFailure(state string) bool { return state == Retrying || state == Blocked }
+
+var httpStatus = regexp.MustCompile(`\bHTTP (\d{3})\b`)
+
+// RefusalStatus returns the HTTP status in a lane's error, which tells causes such as 404 and 401 apart. It returns ""
+// if the destination is merely unavailable or overloaded: timeouts, refused connections and 502s alternate during an
+// outage, so they are one cause.
+func RefusalStatus(why string) string {
+	m := httpStatus.FindStringSubmatch(why)
+	if m == nil || m[1][0] == '5' || slices.Contains([]string{"408", "425", "429"}, m[1]) {
+		return ""
+	}
+	return m[1]
 }
 
 // Health tracks whether the requests of one lane are currently accepted. It also records each outcome in the
@@ -84,13 +102,18 @@ func (h *Health) Set(state, why string) {
 	h.set(state, why)
 }
 
-// set changes the lane's state and the reason for it, and records the time if the state is a new one. The caller holds
-// the lock.
+// set changes the lane's state and the reason for it, and records the time if the state or the cause is a new one. The
+// caller holds the lock.
 func (h *Health) set(state, why string) {
-	if h.report.State != state {
+	if h.report.State != state || RefusalStatus(why) != RefusalStatus(h.report.Why) {
 		h.report.Since = h.now()
 		h.isConfirmed = false
 		h.log.Debug("destination has changed its state", "state", state, "err", why)
+	}
+	if !IsFailure(state) {
+		h.report.FailingSince = time.Time{}
+	} else if h.report.FailingSince.IsZero() {
+		h.report.FailingSince = h.report.Since
 	}
 	h.report.State = state
 	h.report.Why = why

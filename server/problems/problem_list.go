@@ -39,11 +39,12 @@ func NewList(history *History) *List {
 	return p
 }
 
-type problemID struct{ kind, subject, effect string }
+type problemID struct{ kind, subject, effect, reason string }
 
 // idOf returns what identifies a problem from one update to the next, even if its text changes. With another
-// effect, such as rejected writes after a forecast, it is a new problem with its own start and log line.
-func idOf(p *api.Problem) problemID { return problemID{p.Kind, p.Subject, p.Effect} }
+// effect, such as rejected writes after a forecast, or with another reason, it is a new problem with its own start and
+// log line.
+func idOf(p *api.Problem) problemID { return problemID{p.Kind, p.Subject, p.Effect, p.Reason} }
 
 type knownProblem struct {
 	api.Problem
@@ -53,6 +54,8 @@ type knownProblem struct {
 	logged     bool      // this node or an earlier leader has logged the problem
 	loggedHere bool      // this node has; a new leader logs a problem again once it has found it itself
 
+	// earlier is the start of the problems with other causes that this one has followed; zero if there were none.
+	earlier   time.Time
 	inherited time.Time // when this node took it over from an earlier leader; zero once this node has found it itself
 }
 
@@ -76,14 +79,17 @@ func (p *List) UpdateWithoutLeader(found []api.Problem, now time.Time) {
 	}
 }
 
+// datedKinds are the problems that pass from one source or gap to the next. Their rules date them from those that they
+// are about now.
+var datedKinds = []string{api.KindWithoutStandby, "group_gap", api.KindDestinationGap}
+
 // show replaces the list. A known problem keeps the time at which it began. If the texts exceed problemBytesMax, the
 // last problems of kinds that have many are omitted.
 func (p *List) show(found []api.Problem, now time.Time, logged bool) {
 	list := append([]api.Problem{}, found...)
 	for i := range list {
 		f := &list[i]
-		// One group has this problem with one source after another. Its Since is when the source of now fell silent.
-		knowsSince := f.Kind == api.KindWithoutStandby && !f.Since.IsZero()
+		knowsSince := slices.Contains(datedKinds, f.Kind) && !f.Since.IsZero()
 		if k := p.known[idOf(f)]; k != nil && !knowsSince {
 			f.Since = k.Since
 		} else if f.Since.IsZero() {
@@ -121,10 +127,16 @@ func (p *List) LogChanges(logger *slog.Logger, now time.Time, isHealthy func(sub
 		switch {
 		case absent >= resolvedAfter:
 			delete(p.known, id)
-			if !k.began || p.hasSuccessor(k) {
+			if !k.began {
 				continue
 			}
-			lasted := k.last.Sub(k.Since).Round(time.Second)
+			if next := p.findSuccessor(k); next != nil {
+				if next.Effect == k.Effect && k.start().Before(next.start()) {
+					next.earlier = k.start()
+				}
+				continue
+			}
+			lasted := k.last.Sub(k.start()).Round(time.Second)
 			text := fmt.Sprintf("resolved after %s: %s", lasted, k.Text)
 			if ended := k.Traits().Ended; ended != "" && isHealthy(k.Subject) {
 				text = fmt.Sprintf(ended+" after %s", k.Subject, lasted)
@@ -152,14 +164,20 @@ func (p *List) LogChanges(logger *slog.Logger, now time.Time, isHealthy func(sub
 	}
 }
 
-// hasSuccessor reports whether a problem has continued with another effect, so that its end is not a recovery.
-func (p *List) hasSuccessor(ended *knownProblem) bool {
-	for id, k := range p.known {
-		if id.kind == ended.Kind && id.subject == ended.Subject && k.began && k.last.After(ended.last) {
-			return true
+// start returns when the trouble began, for whatever cause.
+func (k *knownProblem) start() time.Time { return cmp.Or(k.earlier, k.Since) }
+
+// findSuccessor returns the problem as which another one has continued, so that its end is not a recovery, or nil. Kinds
+// that end in the same way, such as a destination that is down and one that is blocked, continue each other.
+func (p *List) findSuccessor(ended *knownProblem) (next *knownProblem) {
+	end := ended.Traits().Ended
+	for _, k := range p.known {
+		isAlike := k.Kind == ended.Kind || end != "" && k.Traits().Ended == end
+		if isAlike && k.Subject == ended.Subject && k.began && k.last.After(cmp.Or(next, ended).last) {
+			next = k
 		}
 	}
-	return false
+	return next
 }
 
 const inheritedNote = "(Found by an earlier leader, and not confirmed yet.)"

@@ -22,8 +22,8 @@ const failingAfter = 3 * time.Second
 // configuration.
 const UnconfiguredMax = 24 * time.Hour
 
-// findFailingDestinations returns a function that finds configured destinations that have been in state for at least
-// failingAfter. sentence is a format string that takes the destination's name and error.
+// findFailingDestinations returns a function that finds configured destinations that are in state, and have been failing
+// for at least failingAfter. sentence is a format string that takes the destination's name and error.
 func findFailingDestinations(state, sentence, action string) func(*Observation, func(api.Problem)) {
 	return func(l *Observation, report func(api.Problem)) {
 		for _, d := range l.Destinations {
@@ -31,13 +31,20 @@ func findFailingDestinations(state, sentence, action string) func(*Observation, 
 			if slices.ContainsFunc(l.CertificateFaults, hasFault) {
 				continue // certificate_unusable names the cause, which is not at the storage
 			}
-			if _, known := l.Registered[d.Name]; known && d.Configured && d.State == state && l.Now.Sub(d.Since) >= failingAfter {
-				login := l.loginAdvice(d.Name)
-				report(withMovedSeries(&d, api.Problem{
-					Subject: d.Name, Since: d.Since, Cause: causeOf("error", l.commonPart(d.Error, d.Name), fmt.Sprint(login != "")),
-					Text: fmt.Sprintf(sentence, d.Name, d.Error), Detail: l.backlogText(d.Name), Action: action + login,
-				}))
+			failing := l.Now.Sub(cmp.Or(d.FailingSince, d.Since))
+			if _, known := l.Registered[d.Name]; !known || !d.Configured || d.State != state || failing < failingAfter {
+				continue
 			}
+			login := l.loginAdvice(d.Name)
+			p := withMovedSeries(&d, api.Problem{
+				Subject: d.Name, Since: d.Since, Reason: egress.RefusalStatus(d.Error),
+				Cause: causeOf("error", l.commonPart(d.Error, d.Name), fmt.Sprint(login != "")),
+				Text:  fmt.Sprintf(sentence, d.Name, d.Error), Detail: l.backlogText(d.Name), Action: action + login,
+			})
+			if failing-l.Now.Sub(d.Since) >= failingAfter {
+				p.Detail = fmt.Sprintf("Delivery has been failing for %s in total. %s", humanize.Duration(failing), p.Detail)
+			}
+			report(p)
 		}
 	}
 }
@@ -195,6 +202,7 @@ func findDestinationBehind(l *Observation, report func(api.Problem)) {
 		case d.State == egress.Paused:
 			report(api.Problem{
 				Subject: d.Name, Detail: l.backlogText(d.Name), Cause: causeOf("paused"), ActionPerSubject: true,
+				Since: d.Since, Reason: egress.Paused,
 				Text:   fmt.Sprintf("%s is paused: it is %s behind", d.Name, humanize.Duration(d.Oldest)),
 				Action: fmt.Sprintf("When the storage is ready: `highlander destination resume %s`", humanize.Arguments(d.Name)),
 			})

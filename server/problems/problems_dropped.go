@@ -174,6 +174,7 @@ func (l *Observation) describeWorstDrop(destination string) (api.Problem, bool) 
 		if p, found := l.describeDrops(destination, drop.reason); found && l.Now.Sub(p.Since) >= drop.after {
 			p.Effect, p.Text, p.Action = drop.effect, fmt.Sprintf(drop.text, destination), l.restartFirst(drop.key, drop.action)
 			p.Cause = causeOf(drop.reason)
+			p.Reason = drop.reason
 			return p, true
 		}
 	}
@@ -187,7 +188,7 @@ func (l *Observation) describeLargeLoss(destination string, loss egress.GroupLos
 	age := max(l.Now.Sub(loss.Time), time.Second)
 	group := path.Join(loss.Group.Tenant, loss.Group.Name)
 	return api.Problem{
-		Subject: destination, Cause: causeOf("large_loss", l.commonPart(group, destination)),
+		Subject: destination, Reason: egress.DroppedOutOfOrder, Cause: causeOf("large_loss", l.commonPart(group, destination)),
 		Text: fmt.Sprintf("%s has refused %d of %d samples of group %s as out of order within a minute",
 			destination, loss.Lost, loss.Samples, humanize.Name(group)),
 		Detail: fmt.Sprintf("That was %s ago.", humanize.Duration(age)) + l.quoteStorage(destination, egress.DroppedOutOfOrder),

@@ -61,7 +61,7 @@ func (l *Observation) leads() bool {
 // without this node: it leads, or no other node may fail.
 func (l *Observation) describeHangingDisk() api.Problem {
 	p := api.Problem{
-		Subject: l.Self, Since: l.Now.Add(-l.Stalled), Text: fmt.Sprintf("The disk of %s hangs", l.Self),
+		Subject: l.Self, Since: l.Now.Add(-l.Stalled), Reason: "hangs", Text: fmt.Sprintf("The disk of %s hangs", l.Self),
 		Detail: fmt.Sprintf("A write in %s has not returned for %s.", l.Config.Storage.Path, humanize.Duration(l.Stalled)),
 		Action: "Check the disk's health, and whether a snapshot of its volume is being taken.",
 	}

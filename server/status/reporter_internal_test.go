@@ -58,6 +58,39 @@ func TestPauseDoesNotDateFromARestart(t *testing.T) {
 	}
 }
 
+func TestNewLeaderDatesAFailureFromItsCause(t *testing.T) {
+	from, changed, now := time.UnixMilli(1000), time.UnixMilli(60_000), time.UnixMilli(90_000)
+	const timeout, denied = "no response", "HTTP 401: who are you"
+	untried := egress.Status{State: egress.Up, IsUntried: true}
+	down := egress.Status{State: egress.Retrying, Error: "HTTP 502 Bad Gateway"}
+	blocked := egress.Status{State: egress.Blocked, Error: denied}
+	wasBlocked := api.DestinationStatus{State: egress.Blocked, Error: denied, Since: changed}
+	for name, tt := range map[string]struct {
+		first     string // the outage's first error
+		last      api.DestinationStatus
+		own       egress.Status
+		wantError string
+		want      time.Time
+	}{
+		"elected, and untried":         {timeout, wasBlocked, untried, denied, changed},
+		"elected, same cause":          {timeout, wasBlocked, blocked, denied, changed},
+		"elected, another cause":       {timeout, wasBlocked, down, down.Error, now},
+		"elected, another status":      {timeout, wasBlocked, egress.Status{State: egress.Blocked, Error: "HTTP 404: no"}, "HTTP 404: no", now},
+		"restarted, and untried":       {denied, api.DestinationStatus{}, untried, denied, from},
+		"restarted, still down":        {timeout, api.DestinationStatus{}, down, down.Error, from},
+		"restarted, still blocked":     {denied, api.DestinationStatus{}, blocked, denied, from},
+		"restarted with a wrong login": {timeout, api.DestinationStatus{}, blocked, denied, now},
+	} {
+		s := tt.own
+		s.Leading, s.Oldest, s.Since = true, time.Minute, now
+		continueOutage(&s, fsm.DeliveryHistory{Outages: []fsm.Outage{{From: from.UnixMilli(), Cause: tt.first}}}, &tt.last)
+		continueState(&s, &tt.last)
+		expect.Equal(t, name+": error", s.Error, tt.wantError)
+		expect.Equal(t, name+": since", s.Since, tt.want)
+		expect.Equal(t, name+": failing since", s.FailingSince, from)
+	}
+}
+
 func TestNewLeaderDoesNotDateAStandbyBackToWhenItWasCurrent(t *testing.T) {
 	group := &fsm.Group{Current: "a", Sources: []fsm.Source{{Name: "a", Newest: 590_000}, {Name: "b", Newest: 1000}}}
 	for name, tt := range map[string]struct {

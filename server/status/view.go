@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -152,7 +153,7 @@ func (r *Reporter) deliveryStatus() []egress.Status {
 	for i := range list {
 		if s := &list[i]; s.Configured {
 			last := view.destinations[s.Name]
-			continueOutage(s, r.deps.State.DeliveryHistory(s.Name), last.State)
+			continueOutage(s, r.deps.State.DeliveryHistory(s.Name), &last)
 			continueState(s, &last)
 		}
 	}
@@ -161,30 +162,45 @@ func (r *Reporter) deliveryStatus() []egress.Status {
 
 // continueOutage keeps a destination in its outage if the replicated history shows that the outage is ongoing. A new
 // leader has sent nothing yet, so its egress would report the destination as up, and would later date the outage from
-// its own first failure. lastState is the state in the previous view. It tells whether the destination was blocked or
-// retrying, which the history does not record.
-func continueOutage(s *egress.Status, history fsm.DeliveryHistory, lastState string) {
+// its own first failure. last is the destination in the previous view. It has the present cause, whereas the history
+// records only the first one.
+func continueOutage(s *egress.Status, history fsm.DeliveryHistory, last *api.DestinationStatus) {
 	outage, isOpen := uptime.OpenOutage(history)
 	if !isOpen {
 		return
 	}
-	hasOutcome := s.Leading && !s.IsUntried
-	if s.State == egress.Up && !hasOutcome && s.Oldest > 0 {
-		s.State, s.Error = egress.Retrying, outage.Cause
-		if lastState == egress.Blocked {
-			s.State = egress.Blocked
+	from := time.UnixMilli(outage.From)
+	known := last
+	if !egress.IsFailure(last.State) { // all nodes have restarted
+		known = &api.DestinationStatus{State: egress.Retrying, Error: outage.Cause, Since: from}
+		if egress.RefusalStatus(outage.Cause) != "" {
+			known.State = egress.Blocked
 		}
 	}
-	if s.State == egress.Retrying || s.State == egress.Blocked {
-		s.Since = time.UnixMilli(outage.From)
+	hasOutcome := s.Leading && !s.IsUntried
+	if s.State == egress.Up && !hasOutcome && s.Oldest > 0 {
+		s.State, s.Error, s.Since = known.State, known.Error, cmp.Or(known.Since, from)
 	}
+	if !egress.IsFailure(s.State) {
+		return
+	}
+	s.FailingSince = from
+	if isSameCause(s, known) {
+		s.Since = cmp.Or(known.Since, from)
+	}
+}
+
+// isSameCause reports whether two failures have the same cause. A storage's refusal can be either retrying or blocked.
+func isSameCause(s *egress.Status, last *api.DestinationStatus) bool {
+	cause := func(state, err string) string { return cmp.Or(egress.RefusalStatus(err), state) }
+	return s.Error == last.Error || cause(s.State, s.Error) == cause(last.State, last.Error)
 }
 
 // continueState keeps the start time of a destination's state of delivery, such as up or paused, if that state has not
 // changed. A new leader would otherwise date every state from its own election. last is the destination in the previous
 // view; it is empty after a restart of all nodes.
 func continueState(s *egress.Status, last *api.DestinationStatus) {
-	isSame := last.State == s.State && last.URL == s.URL
+	isSame := last.State == s.State && last.URL == s.URL && (!egress.IsFailure(s.State) || isSameCause(s, last))
 	if isSame && !last.Since.IsZero() && (s.Since.IsZero() || last.Since.Before(s.Since)) {
 		s.Since = last.Since
 		return

@@ -127,8 +127,8 @@ func (r *Recorder) Update(ctx context.Context) {
 			continue // the time before the first request does not count as uptime
 		}
 		isFailing := s.Configured && (s.State == egress.Retrying || s.State == egress.Blocked)
-		if isFailing && !s.Since.IsZero() && now.Sub(s.Since) >= outageAfter {
-			o.failure = &fsm.Outage{From: s.Since.UnixMilli(), Cause: truncateCause(s.Error)}
+		if from := cmp.Or(s.FailingSince, s.Since); isFailing && !from.IsZero() && now.Sub(from) >= outageAfter {
+			o.failure = &fsm.Outage{From: from.UnixMilli(), Cause: truncateCause(s.Error)}
 		}
 		// A new leader reports a destination as up before it has tried it, so Up alone does not end an outage.
 		o.isOver = !isFailing && (s.State != egress.Up || o.sentBytes > 0 && !s.IsUntried || d.Backlog.Entries == 0)

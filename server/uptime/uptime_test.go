@@ -107,6 +107,16 @@ func TestOutageOverMidnightAndAChangeOfLeader(t *testing.T) {
 	expect.Equal(t, "outages after a week", len(h.Outages), 0)
 }
 
+func TestOutageWhoseCauseKeepsChangingIsRecorded(t *testing.T) {
+	s := newSite(t)
+	s.status.FailingSince = s.now
+	for range 10 {
+		s.fail(time.Second)
+	}
+	expect.Equal(t, "outages", s.history().OutageCount, 1)
+	expect.Equal(t, "length", s.history().Longest.LengthText(), "10s so far")
+}
+
 func TestTotalsIncludeOutagesThatAreNoLongerListed(t *testing.T) {
 	s := newSite(t)
 	s.fail(time.Hour)
