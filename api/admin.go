@@ -125,7 +125,17 @@ type Reload struct {
 	Warnings     []string `json:"warnings,omitempty"`
 	NeedsRestart []string `json:"needs_restart,omitempty"` // keys whose new values are not in effect yet
 	// Changed is true if the reload has changed a setting that is in effect. Nodes up to 1.12.0 omit it.
-	Changed *bool `json:"changed,omitempty"`
+	Changed *bool    `json:"changed,omitempty"`
+	NewURLs []NewURL `json:"new_urls,omitempty"`
+}
+
+// NewURL is a destination whose URL a reload has changed.
+type NewURL struct {
+	Destination    string `json:"destination"`
+	URL            string `json:"url"`             // without credentials
+	WaitingSamples uint64 `json:"waiting_samples"` // the backlog just before the reload
+	// AwaitsLeader is true if the leader still delivers to another URL.
+	AwaitsLeader bool `json:"awaits_leader,omitempty"`
 }
 
 // Repair is the result of `wal repair`.

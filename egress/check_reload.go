@@ -9,7 +9,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress/backlog"
+	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/egress/moved"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/internal/humanize"
@@ -48,6 +50,33 @@ func (e *Egress) checkReload(next map[string]*target) error {
 		}
 	}
 	return e.checkNewNames(c, r)
+}
+
+// NewURL is a destination whose backlog a reload sends to another URL.
+type NewURL struct {
+	Destination    string
+	URL            string // without credentials
+	WaitingSamples uint64
+	AwaitsLeader   bool // another node leads, and has not recorded this URL yet
+}
+
+// FindNewURLs returns the destinations to which Reload would give another URL.
+func (e *Egress) FindNewURLs(list []Destination) (found []NewURL) {
+	e.mu.Lock()
+	running, isLeading := maps.Clone(e.targets), e.leading
+	e.mu.Unlock()
+	for i := range list {
+		name, url := list[i].Name, config.RedactURL(list[i].URL)
+		d, isRegistered := e.options.State.Destination(name)
+		former := d.URL // of a destination that is put back into the file
+		if t := running[name]; t != nil {
+			former = t.public
+		}
+		if isRegistered && url != former {
+			found = append(found, NewURL{name, client.HideKeys(url), d.Backlog.Samples, !isLeading && d.URL != url})
+		}
+	}
+	return found
 }
 
 // describeRecord returns a part of c that is safe only if the state records it, or "".

@@ -1,8 +1,11 @@
 package server_test
 
 import (
+	"encoding/json"
+	"fmt"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -50,4 +53,32 @@ func TestReloadReportsWhetherASettingChanged(t *testing.T) {
 		_, answer := n.admin(http.MethodPost, api.ReloadPath, struct{}{})
 		expect.Equal(t, step.edit+": "+answer, strings.Contains(answer, `"changed": `+step.want), true)
 	}
+}
+
+func TestReloadReportsTheBacklogOfAChangedURL(t *testing.T) {
+	var status atomic.Int64
+	status.Store(http.StatusBadGateway)
+	down, up := newFailingStorage(t, &status), newStorage(t)
+	host := strings.TrimPrefix(up.URL, "http://")
+	file := func(name, url string) string {
+		return "remote_write: [{name: " + name + ", url: '" + url + "'}, {name: other, url: '" + down + "/other'}]"
+	}
+	n := start(t, file("lts", down))
+	now := time.Now().UnixMilli()
+	n.write("?highlander_source=a", now-2, now-1, now)
+	for _, step := range []struct{ what, file, want string }{
+		{"no change", file("lts", down), "[]"},
+		{"a new path", file("lts", down+"/v2"), "[{lts " + down + "/v2 3 false}]"},
+		{"the same file again", file("lts", down+"/v2"), "[]"},
+		{"another name and URL", file("trial", down+"/trial"), "[]"},
+		{"put back with a new URL", file("lts", "http://u:secret@"+host), "[{lts http://u:xxxxx@" + host + " 3 false}]"},
+	} {
+		n.configure(step.file)
+		_, answer := n.admin(http.MethodPost, api.ReloadPath, struct{}{})
+		var result api.Reload
+		expect.NoError(t, json.Unmarshal([]byte(answer), &result))
+		expect.Equal(t, step.what+" is reloaded: "+answer, result.File, n.file)
+		expect.Equal(t, step.what, fmt.Sprint(result.NewURLs), step.want)
+	}
+	n.eventually("delivered", func() bool { return up.samples.Load() == 3 })
 }

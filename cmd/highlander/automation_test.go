@@ -88,6 +88,10 @@ func TestReloadSaysWhetherAnythingChanged(t *testing.T) {
 		`{"file": "h.yml", "changed": true}`:  "Reloaded h.yml. The changes are in effect.\n",
 		`{"file": "h.yml", "changed": false}`: "Reloaded h.yml. No setting in this file has changed.\n",
 		`{"file": "h.yml"}`:                   "Reloaded h.yml.\n", // a node of 1.12.0
+		`{"file": "h.yml", "new_urls": [{"destination": "lts", "url": "http://b", "waiting_samples": 1200}]}`: "Reloaded h.yml.\n" +
+			"The URL of lts has changed. 1,200 waiting samples will go to http://b.\n",
+		`{"file": "h.yml", "new_urls": [{"destination": "lts", "url": "http://b", "awaits_leader": true}]}`: "Reloaded h.yml.\n" +
+			"The URL of lts has changed. No samples are waiting, and new ones will go to http://b once the leader\nhas this change.\n",
 		`{"file": "h.yml", "changed": false, "needs_restart": ["node.id"]}`: "Reloaded h.yml.\n" +
 			"Restart the node to apply node.id. All other changes are in effect.\n",
 	} {

@@ -276,11 +276,27 @@ func reloadConfig(c *invocation) error {
 		default:
 			c.say("Reloaded %s. No setting in this file has changed.", result.File)
 		}
+		for _, change := range result.NewURLs {
+			c.say("%s", describeNewURL(change))
+		}
 	})
 	if err == nil && len(result.NeedsRestart) > 0 {
 		return errPrinted
 	}
 	return err
+}
+
+func describeNewURL(change api.NewURL) string {
+	samples := humanize.Count(change.WaitingSamples, "waiting sample")
+	if change.WaitingSamples == 0 {
+		samples = "No samples are waiting, and new ones"
+	}
+	condition := ""
+	if change.AwaitsLeader {
+		condition = " once the leader has this change"
+	}
+	return fmt.Sprintf("The URL of %s has changed. %s will go to %s%s.",
+		humanize.Name(change.Destination), samples, printable(change.URL), condition)
 }
 
 var (
