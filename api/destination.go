@@ -232,8 +232,8 @@ func (h *DestinationHistory) Summary() string {
 		h.Since.Format(minute), humanize.Count(h.OutageCount, "outage"), h.Longest.From.Format(minute), h.Longest.LengthText())
 }
 
-// OutageCover describes how long an outage of the destinations the log can buffer. It is empty if that is unknown. It
-// is also empty during an outage, because the problem for the outage already says when the log will be full.
+// OutageCover describes how long an outage of the destinations the log can buffer, and the limits that end sooner. It is
+// empty if that is unknown. It is also empty during an outage, because the outage's problem has these times.
 func (d *Document) OutageCover() string {
 	isDown := slices.ContainsFunc(d.Destinations, func(to DestinationStatus) bool { return to.State != "up" })
 	if d.Stale || d.Storage.Full || isDown || d.Storage.OutageCoveredSeconds == nil {
@@ -241,12 +241,12 @@ func (d *Document) OutageCover() string {
 	}
 	covered, limit := humanize.About(*d.Storage.OutageCoveredSeconds), d.Storage.OutageLimit
 	if limit == nil {
-		return "The disk covers an outage of " + covered + "."
+		return "The disk covers an outage of " + covered + "." + d.describeAgeLimits(*d.Storage.OutageCoveredSeconds)
 	}
 	effect := "all writes are rejected"
 	if limit.DropsOldest {
 		effect = "its oldest samples are dropped"
 	}
 	return fmt.Sprintf("The disk covers an outage of %s. The max_backlog_bytes of %s covers %s; after that, %s.",
-		humanize.About(limit.DiskSeconds), limit.Destination, covered, effect)
+		humanize.About(limit.DiskSeconds), limit.Destination, covered, effect) + d.describeAgeLimits(limit.DiskSeconds)
 }

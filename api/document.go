@@ -300,6 +300,8 @@ type DestinationStatus struct {
 	DeliveredPerSecond float64 `json:"delivered_per_second,omitzero"`
 	// DeadlineSeconds is how long samples wait on purpose, for batch_send_deadline.
 	DeadlineSeconds float64 `json:"deadline_seconds,omitzero"`
+	// TooOldIn counts from now, and assumes that nothing more is delivered.
+	TooOldIn TooOldIn `json:"too_old_in_seconds,omitzero"`
 	Link
 	Samples DestinationSamples `json:"samples"`
 	Held    *HeldSamples       `json:"held,omitempty"`

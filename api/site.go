@@ -154,6 +154,7 @@ type SiteRow struct {
 	*GroupStatus
 	State                                   string // sending, lagging, overdue, no samples or silent
 	Reported, Version, Nodes, Backlog, Disk string
+	TooOld                                  string // when its samples become too old; empty unless that precedes a full disk
 	Problems                                []SiteProblem
 }
 
@@ -197,6 +198,7 @@ func newSiteRow(g *GroupStatus, now time.Time) SiteRow {
 	row.Version = r.Version
 	row.Nodes = fmt.Sprintf("%d of %d", r.NodesUp, r.Nodes)
 	row.Disk = siteDiskText(g, now)
+	row.TooOld = siteTooOldText(g, now)
 	row.Backlog = "none"
 	if r.BacklogSeconds >= 10 {
 		row.Backlog = humanize.Seconds(float64(r.BacklogSeconds)) + ", " + humanize.Size(r.BacklogBytes)

@@ -145,7 +145,7 @@ func (e *Egress) checkNewNames(c *fsm.Configure, r registry) error {
 		if heir < 0 || !slices.Contains(c.Unconfigured, name) {
 			continue
 		}
-		if age := e.ageOfBacklog(old); age > transitMax {
+		if age, _ := e.ageOfBacklog(old); age > transitMax {
 			return fmt.Errorf("%[1]s has a backlog of %[3]s that %[2]s would not get, because their write_relabel_configs differ: "+
 				"rename it in one reload, and change the rules in another",
 				humanize.Name(name), humanize.Name(c.Destinations[heir].Name), humanize.Duration(age))

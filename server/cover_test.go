@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -38,4 +39,21 @@ func TestStatusSaysWhichOutageTheDiskCovers(t *testing.T) {
 	if _, page := n.get("/"); !sentences.MatchString(page) {
 		t.Error(page)
 	}
+}
+
+func TestOutageSaysWhenItsBacklogIsTooOld(t *testing.T) {
+	expect.Slow(t)
+	t.Parallel()
+	var status atomic.Int64
+	status.Store(http.StatusBadGateway)
+	n := start(t, "remote_write: [{name: lts, url: '"+newFailingStorage(t, &status)+"', out_of_order_time_window: 12h, "+
+		"queue_config: {sample_age_limit: 1d}}]")
+	// The source was two hours behind. One exporter's timestamps are much older, which says nothing about the backlog.
+	n.write("?highlander_group=prod&highlander_source=a", 1000, time.Now().Add(-2*time.Hour).UnixMilli())
+	want := "After another 10h, the oldest ones are too old for the storage's out_of_order_time_window, if other senders " +
+		"write to the same tenant. After another 22h, the oldest ones are too old for sample_age_limit, and are dropped."
+	n.eventually(want, func() bool { return strings.Contains(n.awaitProblem("HTTP 502").Detail, want) })
+	_, metrics := n.get("/metrics")
+	metric := regexp.MustCompile(`time_to_too_old_seconds{destination="lts",limit="out_of_order_time_window"} 359\d\d\n`)
+	expect.Equal(t, "has the metric", metric.MatchString(metrics), true)
 }

@@ -54,6 +54,8 @@ type Report struct {
 	// TimeToFullSeconds is absent while no backlog grows, and OutageCoveredSeconds while no samples arrive.
 	TimeToFullSeconds    *uint64 `json:"time_to_full_seconds,omitempty"`
 	OutageCoveredSeconds *uint64 `json:"outage_covered_seconds,omitempty"`
+	// TooOldIn is about the samples for this central highlander. Release 1.13.0 neither sends nor reads it.
+	TooOldIn TooOldIn `json:"too_old_in_seconds,omitzero"`
 }
 
 // Problem stands for a site's problems of one kind. Subject is the subject of the first one.

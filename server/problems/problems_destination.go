@@ -3,6 +3,7 @@ package problems
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"path"
 	"slices"
 	"time"
@@ -83,7 +84,7 @@ var findDestinationBlocked = findFailingDestinations(egress.Blocked, "%s refuses
 
 // backlogText describes the size of a destination's backlog, and when the log will be full. The limit and the forecast
 // are the nearest of the destination's own limit and the nodes' disks. If known, it adds how long sending the backlog
-// would take, and the state of a link that cuts requests off.
+// would take, when it becomes too old, and the state of a link that cuts requests off.
 func (l *Observation) backlogText(name string) string {
 	d := l.Registered[name]
 	sentence := fmt.Sprintf("%s waiting: %s of %s",
@@ -109,6 +110,9 @@ func (l *Observation) backlogText(name string) string {
 	delivery := l.Deliveries[name]
 	if speed := delivery.SamplesPerSecond; speed > 0 { // not bytes: a regrouped backlog has far fewer on the link
 		sentence += fmt.Sprintf(" At the last measured speed, sending them takes about %s.", humanize.Seconds(max(1, float64(d.Backlog.Samples)/float64(speed))))
+	}
+	if tooOld := delivery.TooOldText(*cmp.Or(full, new(math.Inf(1)))); tooOld != "" && d.Backlog.Samples > 0 {
+		sentence += " " + tooOld
 	}
 	if delivery.RequestsCut > 0 {
 		sentence += " Link: " + delivery.LinkText() + "."

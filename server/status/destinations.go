@@ -1,6 +1,7 @@
 package status
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -37,6 +38,34 @@ func (r *Reporter) oldestWaitingSample(d *fsm.Destination) time.Time {
 			return time.UnixMilli(min(max(b.Counts.MinTime, 1), r.deps.Now().UnixMilli())).UTC()
 		}
 	}
+}
+
+const (
+	// inOrderAge is how far behind a tenant's newest sample a Prometheus TSDB accepts samples in order, whatever its window.
+	inOrderAge = time.Hour
+	// transitMax is how long a healthy destination takes for a batch.
+	transitMax = 3 * time.Second
+)
+
+// forecastTooOld returns how long the oldest samples of a destination can still wait, or new ones if it has no backlog.
+// lateBy is how old they were on arrival. That counts only once they are held up, so that the forecast of a healthy
+// destination does not change with each batch of a source that is catching up.
+func forecastTooOld(configured []config.RemoteWrite, d *api.DestinationStatus, lateBy time.Duration) (limits api.TooOldIn) {
+	i := slices.IndexFunc(configured, func(r config.RemoteWrite) bool { return r.Name == d.Name })
+	if i < 0 {
+		return limits
+	}
+	if window := configured[i].OutOfOrderTimeWindow; window != nil {
+		limits.Window = new(uint64(max(time.Duration(*window), inOrderAge).Seconds()))
+	}
+	if limit := configured[i].QueueConfig.SampleAgeLimit; limit > 0 {
+		limits.AgeLimit = new(uint64(time.Duration(limit).Seconds()))
+	}
+	age := time.Duration(d.Backlog.OldestSeconds * float64(time.Second))
+	if d.LagSeconds() >= transitMax.Seconds() {
+		age += lateBy
+	}
+	return limits.After(age)
 }
 
 // describeOvertaken describes the part of a backlog that newer samples have overtaken because of newest_first, or

@@ -145,9 +145,21 @@ func (m scrape) sendDestination(d *api.DestinationStatus) {
 	of.gauge("destination_backlog_age_seconds", "Age of the oldest batch that the destination does not have yet.", d.Backlog.OldestSeconds)
 	of.gauge("destination_lag_seconds", "How far the destination is behind: the age of its backlog beyond batch_send_deadline.",
 		d.LagSeconds())
+	of.sendTooOld("destination_time_to_too_old_seconds", "Seconds for which the oldest samples can still wait, "+
+		"by the configured limit: sample_age_limit, or out_of_order_time_window if other senders write to the same tenant.", d.TooOldIn)
 	of.gauge("destination_paused", "Whether an operator has paused the destination.", oneIf(d.State == "paused"))
 	of.gauge("destination_dead_letter_samples", "Samples that the destination refused permanently and that are kept.", float64(d.Samples.DeadLetter))
 	of.gauge("destination_blocked", "Whether the destination refuses all writes until an operator changes something.", oneIf(d.State == "blocked"))
+}
+
+// sendTooOld sends a gauge for each limit on the age of samples that is configured.
+func (m scrape) sendTooOld(name, help string, left api.TooOldIn) {
+	if left.Window != nil {
+		m.withLabel("limit", "out_of_order_time_window").gauge(name, help, float64(*left.Window))
+	}
+	if left.AgeLimit != nil {
+		m.withLabel("limit", "sample_age_limit").gauge(name, help, float64(*left.AgeLimit))
+	}
 }
 
 // sendProblems sends the number of current problems by kind and severity. Every combination is sent, with 0 if there is

@@ -386,6 +386,7 @@ func (r *Reporter) destinationStatus() []api.DestinationStatus {
 		held := status.Held
 		if !r.deps.Config().Node.Witness { // a witness lacks the entries, and keeps what the leader has told it
 			status.Backlog.OldestSampleAt, held = r.oldestWaitingSample(&d), r.describeHeld(&d)
+			status.TooOldIn = forecastTooOld(r.deps.Config().RemoteWrite, &status, own.OldestLateBy)
 		}
 		status.Samples = api.DestinationSamples{Accepted: d.Accepted, Delivered: d.Delivered, DeadLetter: d.DeadLetter, Dropped: d.Dropped}
 		status.Samples.Replayed, status.Held, status.Replay = d.Replayed, held, describeReplay(&d, replayError)

@@ -172,6 +172,7 @@ func (r *Reporter) DescribeSite(destination string) (sitelink.Report, []string) 
 		if to.URL == view.destinations[destination].URL { // their reports replace each other at the centre
 			report.BacklogSeconds = max(report.BacklogSeconds, uint64(to.LagSeconds()))
 			report.BacklogBytes = max(report.BacklogBytes, to.Backlog.Bytes)
+			report.TooOldIn = report.TooOldIn.Min(to.TooOldIn)
 		}
 	}
 	for _, n := range r.deps.Node.Nodes() {
@@ -227,6 +228,8 @@ func (m scrape) sendSiteReports(groups []observedGroup, now time.Time) {
 		site.gauge("site_backlog_bytes", "Size of a site's backlog, as last reported.", float64(r.BacklogBytes))
 		site.gauge("site_time_to_full_seconds", "Seconds until a site's disk is full; +Inf if it is not filling. "+
 			"A site that is cut off is assumed to keep running.", status.SiteTimeToFull(now))
+		site.sendTooOld("site_time_to_too_old_seconds", "Seconds for which a site's oldest samples can still wait, "+
+			"by the limit that is configured there. A site that is cut off is assumed to keep running.", status.SiteTooOldIn(now))
 		if covered := r.OutageCoveredSeconds; covered != nil {
 			site.gauge("site_outage_covered_seconds", "How long a site can buffer without its link, as last reported.",
 				float64(*covered))

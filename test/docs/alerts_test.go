@@ -152,6 +152,7 @@ func TestPagesMatchARunningCluster(t *testing.T) {
 	r := harness.NewRig(t, 3)
 	to := r.Storage.Destination()
 	to["write_relabel_configs"] = []any{harness.Map{"source_labels": []string{"series"}, "regex": "8", "action": "drop"}}
+	to["out_of_order_time_window"] = "12h"
 	r.SetDestinations(to)
 	r.CreateCertificates()
 	r.Nodes[2].Set("node", "witness", true)
@@ -186,7 +187,7 @@ func causeUnexaminedSample(t *testing.T, r *harness.Rig) {
 
 // reportAsSite sends a sample and then a report with every field, as another highlander does.
 func reportAsSite(t *testing.T, centre *harness.Node) {
-	const report = `{"nodes":3,"problems":[{"kind":"node_down"}],"outage_covered_seconds":9}`
+	const report = `{"nodes":3,"problems":[{"kind":"node_down"}],"outage_covered_seconds":9,"too_old_in_seconds":{"sample_age_limit":5}}`
 	for _, points := range [][]harness.Point{{harness.NewPoint("__name__", "at_the_site")}, nil} {
 		url := centre.WriteURL() + "?highlander_group=east&highlander_source=site"
 		request := expect.Value(http.NewRequestWithContext(t.Context(), http.MethodPost, url, bytes.NewReader(harness.EncodeV1(points))))
