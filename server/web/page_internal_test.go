@@ -154,6 +154,7 @@ func TestPageFindsAnySiteAndShowsItsWordsAsText(t *testing.T) {
 		document.Groups = append(document.Groups, api.GroupStatus{Name: fmt.Sprintf("shop%03d", i), Site: true, Report: &api.SiteReport{}})
 	}
 	document.Groups[900].Report.Problems = []sitelink.Problem{{Kind: "node_down", Severity: api.Warning, Subject: "<b>n2"}}
+	document.Groups[900].Report.TooOldIn.AgeLimit = new(uint64(600))
 	sites := func(search string) string {
 		var out strings.Builder
 		expect.NoError(t, page.ExecuteTemplate(&out, "sites", newPageData(document, problems.Past{}, time.Now(), search, false)))
@@ -163,6 +164,7 @@ func TestPageFindsAnySiteAndShowsItsWordsAsText(t *testing.T) {
 	for _, want := range []string{`type="search"`, "shop900", `<a href="runbook#node-down">node is down: &lt;b&gt;n2</a>`} {
 		expect.Equal(t, "above the healthy sites: "+want, strings.Contains(first, want), true)
 	}
+	expect.Equal(t, "its age limit", strings.Contains(first, "samples too old after 10m"), true)
 	expect.Equal(t, "folded", strings.Contains(sites(""), "Show 990 more sites"), true)
 	expect.Equal(t, "rows for one name", strings.Count(sites("SHOP777"), `class="name"`), 1)
 }
