@@ -197,6 +197,8 @@ type GroupStatus struct {
 	Site bool `json:"site,omitempty"`
 	// Silent is true if the group sent samples regularly, and has stopped. Unless it is a site, that lasts at most a day.
 	Silent bool `json:"silent,omitempty"`
+	// OngoingGap is true if the group is one of GapSummary.SilentGroups. That begins some minutes before a site is Silent.
+	OngoingGap bool `json:"ongoing_gap,omitempty"`
 	// Report is absent unless the group is a site that has reported its state.
 	Report *SiteReport `json:"report,omitempty"`
 }

@@ -174,12 +174,7 @@ func (d *Document) SiteRows(now time.Time) (rows []SiteRow) {
 			rows = append(rows, newSiteRow(g, now))
 		}
 	}
-	rank := func(r SiteRow) int {
-		return slices.Index([]bool{r.SiteSeverity() == Critical, r.Silent, r.SiteSeverity() == Warning, true}, true)
-	}
-	slices.SortStableFunc(rows, func(a, b SiteRow) int {
-		return cmp.Or(rank(a)-rank(b), CompareSites(a.GroupStatus, b.GroupStatus, now))
-	})
+	slices.SortStableFunc(rows, func(a, b SiteRow) int { return CompareUrgency(a.GroupStatus, b.GroupStatus, now) })
 	return rows
 }
 
@@ -187,7 +182,7 @@ func newSiteRow(g *GroupStatus, now time.Time) SiteRow {
 	row := SiteRow{GroupStatus: g, State: cmp.Or(g.DelayText(now), "sending"), Reported: "never"}
 	if g.HasNoSamples(now) {
 		row.State = "no samples"
-	} else if !g.Silent && len(g.SendingSources(now)) == 0 {
+	} else if g.IsOverdue(now) {
 		row.State = "overdue"
 	}
 	r := g.Report

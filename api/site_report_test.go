@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -70,4 +71,29 @@ func TestStateOfASite(t *testing.T) {
 		d := api.Document{Groups: []api.GroupStatus{g}}
 		expect.Equal(t, g.Name, d.SiteRows(reportsNow)[0].State, want)
 	}
+}
+
+func TestSitesAreSortedByUrgency(t *testing.T) {
+	warning := func(kind string) sitelink.Problem { return sitelink.Problem{Kind: kind, Severity: api.Warning} }
+	filling := func(name string, hours uint64) api.GroupStatus {
+		g := reportingSite(name, 0, 0, warning("destination_behind"))
+		g.Report.TimeToFullSeconds, g.Report.BacklogSeconds = new(hours*3600), 600
+		return g
+	}
+	want := []api.GroupStatus{
+		reportingSite("critical", 0, 0, sitelink.Problem{Kind: "disk_short", Severity: api.Critical}),
+		filling("full in 6h", 6), filling("full in 20h", 20),
+		reportingSite("silent for a day", 24*time.Hour, 24*time.Hour), reportingSite("silent", time.Hour, time.Hour),
+		reportingSite("overdue", 2*time.Minute, 2*time.Minute),
+		filling("full in 40h", 40),
+		reportingSite("node down", 0, 0, warning("node_down")), reportingSite("mild", 0, 0, warning("certificate_expires")),
+		reportingSite("healthy", 0, 0),
+	}
+	d := api.Document{Groups: slices.Clone(want)}
+	slices.Reverse(d.Groups)
+	rows := d.SiteRows(reportsNow)
+	for i := range want {
+		expect.Equal(t, "site", rows[i].Name, want[i].Name)
+	}
+	expect.Equal(t, "hidden", api.HiddenSitesText(rows[7:], reportsNow), "3 more sites, 2 with a problem")
 }

@@ -175,6 +175,7 @@ func (r *Reporter) readLocal(ctx context.Context) api.Document {
 	document.Verifications = r.unattendedWith(document.Destinations).Verifications()
 	gaps, _ := r.deps.State.Gaps()
 	addGapsToSwitchovers(document.Groups, gaps)
+	r.markOngoingGaps(document.Groups)
 	if leader, known := r.deps.Node.Leader(); known {
 		document.Cluster.Leader = leader.Name
 	}

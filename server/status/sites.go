@@ -92,6 +92,20 @@ func (r *Reporter) readSites() {
 	r.saved.Store(reports)
 }
 
+// markOngoingGaps sets OngoingGap for the groups that the summary of the gaps counts as silent.
+func (r *Reporter) markOngoingGaps(groups []api.GroupStatus) {
+	records, _ := api.ShownGaps(r.deps.State, r.deps.Now())
+	ongoing := map[fsm.GroupID]bool{}
+	for i := range records {
+		if gap := api.NewGap(&records[i]); gap.Lasts() {
+			ongoing[fsm.GroupID{Tenant: gap.Tenant, Name: gap.Group}] = true
+		}
+	}
+	for i := range groups {
+		groups[i].OngoingGap = ongoing[groups[i].ID()]
+	}
+}
+
 // isRegular reports whether the scrape interval of a group is known.
 func (r *Reporter) isRegular(id fsm.GroupID) bool {
 	watch, _ := r.deps.State.GapWatch(id)
