@@ -32,10 +32,16 @@ func (d *pageData) Level() string {
 		return api.Critical
 	}
 	level := d.worstProblem(func(*api.Problem) bool { return true })
-	if d.TroubledSitesText() != "" { // critical is reserved for this cluster's own problems
+	if d.TroubledSitesText() != "" || d.hasSilentGroup() { // critical is reserved for this cluster's own problems
 		return worseOf(level, api.Warning)
 	}
 	return level
+}
+
+// hasSilentGroup reports whether a group is silent, or the summary already calls an overdue site silent. A pair that
+// stopped more than a day ago does not count, so a retired pair does not colour the page forever.
+func (d *pageData) hasSilentGroup() bool {
+	return slices.ContainsFunc(d.Groups, func(g api.GroupStatus) bool { return g.Silent || g.OngoingGap && g.IsOverdue(d.Now) })
 }
 
 // worstProblem returns the highest severity of the problems that counts selects, or levelGood if there are none.

@@ -76,8 +76,9 @@ func nameHTML(name string) template.HTML {
 var afterSeparators = strings.NewReplacer("_", "_<wbr>", "/", "/<wbr>", ":", ":<wbr>", ".", ".<wbr>")
 
 const (
-	// SearchFrom is the minimum number of groups for which the status page shows a search field.
-	SearchFrom = 20
+	// SearchFrom is the minimum number of groups for which the status page shows a search field. It must be there
+	// whenever a table hides rows.
+	SearchFrom = pageSites + 1
 	// How many groups, problems and events the page shows at first.
 	pageGroups      = 30
 	pageProblems    = 10
@@ -92,6 +93,7 @@ const (
 type pageData struct {
 	api.Document
 	Base     string // what links begin with
+	Query    string // of the page's URL
 	Now      time.Time
 	First    []api.Problem
 	More     []api.Problem // problems that the page shows only after a click
@@ -100,13 +102,13 @@ type pageData struct {
 	Search   string
 	Searches bool
 	Rows     []groupRow
-	Hidden   int
+	Hidden   string // describes the groups that Rows leaves out
 	Events   []problems.Event
 	Flow     flow
 
 	HasSites    bool // also if the search matches none
 	Sites       []api.SiteRow
-	HiddenSites int
+	HiddenSites string
 
 	Histories map[string]*api.DestinationHistory // by destination
 	GapsView  *gapsView                          // nil until the node has the replicated state
@@ -123,6 +125,15 @@ type linkedProblem struct {
 // WithEntry returns a problem with the link to its runbook entry.
 func (d *pageData) WithEntry(p api.Problem) linkedProblem {
 	return linkedProblem{p, d.RunbookEntry(p.Kind)}
+}
+
+// Reload returns the instruction that reloads the page in a browser without scripts. It repeats the query, because a
+// URL with a fragment, as after a search, would only be scrolled to.
+func (d *pageData) Reload() string {
+	if d.Query == "" {
+		return "15"
+	}
+	return "15; url=?" + d.Query
 }
 
 // RunbookEntry returns the link to the runbook for a kind of problem.
@@ -189,7 +200,8 @@ func newGroupRow(g *api.GroupStatus, document *api.Document, now time.Time, span
 	if site := g.SiteSeverity(); site != "" {
 		row.Severity = worseOf(row.Severity, site)
 	}
-	if g.Site && row.Delay != "" {
+	isOverdue := !document.Stale && g.IsOverdue(now) && slices.ContainsFunc(g.Sources, hasSent)
+	if g.Site && row.Delay != "" || isOverdue {
 		row.Severity = cmp.Or(row.Severity, api.Warning)
 	}
 	row.urgency = slices.Index([]string{"", api.Warning, api.Critical}, row.Severity)
@@ -206,12 +218,16 @@ func newGroupRow(g *api.GroupStatus, document *api.Document, now time.Time, span
 	return row
 }
 
+// hasSent reports whether a request of the source is known. None is, just after a restart of all nodes.
+func hasSent(s api.SourceStatus) bool { return !s.LastRequestAt.IsZero() }
+
 // servePage serves the HTML status page.
 func (h *webHandler) servePage(w http.ResponseWriter, r *http.Request) {
 	var out bytes.Buffer
 	document := h.deps.Reporter.Status(r.Context())
 	data := newPageData(document, h.deps.Reporter.Past(), h.deps.Now(), r.FormValue("search"), r.FormValue("all") != "")
 	data.Base = linkBase(h.deps.Config().Web)
+	data.Query = r.URL.Query().Encode()
 	data.setGaps(api.NewGapList(api.ShownGaps(h.deps.State, h.deps.Now())))
 	data.setTop(h.deps.Reporter.Meter.TopForPage(r.Context(), pageTopLines))
 	for _, d := range document.Destinations {
@@ -230,7 +246,8 @@ func (h *webHandler) servePage(w http.ResponseWriter, r *http.Request) {
 // destination, and the groups by urgency and then by rate. The table has only the groups whose name contains search,
 // and at most pageGroups unless all is set. The flow diagram always covers every group.
 func newPageData(document api.Document, past problems.Past, now time.Time, search string, all bool) *pageData {
-	data := &pageData{Document: document, Now: now, Search: search, Plots: map[string]*backlogPlot{}, Searches: len(document.Groups) >= SearchFrom}
+	data := &pageData{Document: document, Now: now, Search: strings.TrimSpace(search), Plots: map[string]*backlogPlot{}}
+	data.Searches = len(document.Groups) >= SearchFrom || data.Search != ""
 	data.Histories = map[string]*api.DestinationHistory{}
 	ranked := worstFirst(document.MergedProblems())
 	shown := min(pageProblems, len(ranked))
@@ -245,26 +262,38 @@ func newPageData(document api.Document, past problems.Past, now time.Time, searc
 		data.Rows = append(data.Rows, newGroupRow(&document.Groups[i], &document, now, span))
 	}
 	slices.SortStableFunc(data.Rows, func(a, b groupRow) int {
-		return cmp.Or(b.urgency-a.urgency, api.CompareSites(a.GroupStatus, b.GroupStatus, now),
+		return cmp.Or(b.urgency-a.urgency, api.CompareUrgency(a.GroupStatus, b.GroupStatus, now),
 			cmp.Compare(b.AcceptedPerSecond, a.AcceptedPerSecond), cmp.Compare(b.Samples.Accepted, a.Samples.Accepted))
 	})
 	data.Flow = data.newFlow(data.Rows)
 	differs := func(g *api.GroupStatus) bool {
-		return !strings.Contains(strings.ToLower(problems.SubjectOf(g.ID(), "")), strings.ToLower(search))
+		return !strings.Contains(searchForm(problems.SubjectOf(g.ID(), "")), searchForm(search))
 	}
 	data.Rows = slices.DeleteFunc(data.Rows, func(row groupRow) bool { return differs(row.GroupStatus) })
 	sites := document.SiteRows(now)
 	data.HasSites = len(sites) > 0
 	data.Sites = slices.DeleteFunc(sites, func(row api.SiteRow) bool { return differs(row.GroupStatus) })
-	if hidden := len(data.Sites) - pageSites; hidden > 0 && !all {
-		data.Sites, data.HiddenSites = data.Sites[:pageSites], hidden
+	if len(data.Sites) > pageSites && !all {
+		data.Sites, data.HiddenSites = data.Sites[:pageSites], api.HiddenSitesText(data.Sites[pageSites:], now)
 	}
-	if hidden := len(data.Rows) - pageGroups; hidden > 0 && !all {
-		data.Rows, data.Hidden = data.Rows[:pageGroups], hidden
+	if len(data.Rows) > pageGroups && !all {
+		data.Rows, data.Hidden = data.Rows[:pageGroups], hiddenGroupsText(data.Rows[pageGroups:])
 	}
 	data.Events = lastEvents(past.Events, document.Groups)
 	return data
 }
+
+// searchForm returns a name in lower case and without spaces, because the page shows tenant/name as "tenant / name".
+func searchForm(name string) string { return strings.ToLower(strings.Join(strings.Fields(name), "")) }
+
+func hiddenGroupsText(hidden []groupRow) string {
+	troubled := slices.DeleteFunc(slices.Clone(hidden), func(row groupRow) bool { return row.Severity == "" && row.Delay == "" })
+	return api.HiddenRowsText("group", len(hidden), len(troubled))
+}
+
+// GroupsFollowSites reports whether the table of groups comes before the destinations. It does during a search, so
+// that all results are just below the search field.
+func (d *pageData) GroupsFollowSites() bool { return d.HasSites && d.Search != "" }
 
 // isAboutGroup reports whether a problem is about the group or about one of its sources. The subject of such a problem
 // is TENANT/GROUP or TENANT/GROUP/SOURCE, except for share_used_up, which names the group or tenant in words.

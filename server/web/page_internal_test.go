@@ -168,3 +168,45 @@ func TestPageFindsAnySiteAndShowsItsWordsAsText(t *testing.T) {
 	expect.Equal(t, "folded", strings.Contains(sites(""), "Show 990 more sites"), true)
 	expect.Equal(t, "rows for one name", strings.Count(sites("SHOP777"), `class="name"`), 1)
 }
+
+func TestPageSaysHowManyHiddenRowsHaveAProblem(t *testing.T) {
+	var document api.Document
+	for i := range 50 {
+		site := api.GroupStatus{Name: fmt.Sprint("shop", i), Site: true, Silent: i >= 15, Report: &api.SiteReport{}}
+		site.Sources = []api.SourceStatus{{LastRequestAt: time.Now()}}
+		document.Groups = append(document.Groups, site)
+	}
+	text := renderPage(t, document, false)
+	for _, want := range []string{"Show 40 more sites, 25 with a problem<", "Show 20 more groups, 5 with a problem<"} {
+		expect.Equal(t, want, strings.Contains(text, want), true)
+	}
+}
+
+func TestSiteThatTheHeadlineCallsSilentComesFirst(t *testing.T) {
+	document := api.Document{Gaps: &api.GapSummary{SilentGroups: 1}}
+	for i := range 40 {
+		document.Groups = append(document.Groups, api.GroupStatus{
+			Name: fmt.Sprint("shop", i), Site: true, Report: &api.SiteReport{}, AcceptedPerSecond: 1,
+			Sources: []api.SourceStatus{{LastRequestAt: time.Now(), IntervalSeconds: 120}},
+		})
+	}
+	late := &document.Groups[39]
+	late.OngoingGap, late.AcceptedPerSecond = true, 0
+	for pause, want := range map[time.Duration]string{
+		90 * time.Second:  "good shop0 shop0", // a new leader takes a usual pause for a gap
+		170 * time.Second: "warning shop39 shop39",
+	} {
+		late.Sources[0].LastRequestAt = time.Now().Add(-pause)
+		data := newPageData(document, problems.Past{}, time.Now(), "", false)
+		expect.Equal(t, "level, first site and first group", data.Level()+" "+data.Sites[0].Name+" "+data.Rows[0].Name, want)
+	}
+}
+
+func TestSearchFindsANameAsThePageShowsIt(t *testing.T) {
+	document := api.Document{Groups: []api.GroupStatus{{Tenant: "retail", Name: "east"}, {Tenant: "retail", Name: "west"}}}
+	for search, want := range map[string]int{"east ": 1, " East": 1, "retail / east": 1, "retail/east": 1, "retail / ": 2, "north": 0} {
+		data := newPageData(document, problems.Past{}, time.Now(), search, false)
+		expect.Equal(t, "rows for "+search, len(data.Rows), want)
+		expect.Equal(t, "the search can be cleared", data.Searches, true)
+	}
+}

@@ -23,6 +23,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/klauspost/compress/gzhttp"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
@@ -103,12 +104,14 @@ func adviseOnVminsertPath(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (h *webHandler) routes() http.Handler {
+	// A browser decodes zstd only in large blocks, so the page's script could not tell a slow link from a dead one.
+	compress, _ := gzhttp.NewWrapper(gzhttp.EnableZstd(false)) // it fails only for invalid options
 	mux := http.NewServeMux()
 	for _, path := range writePaths {
 		mux.Handle(path, h.deps.Writes)
 	}
 	for pattern, handler := range map[string]http.Handler{
-		"GET /{$}":                        http.HandlerFunc(h.servePage),
+		"GET /{$}":                        compress(http.HandlerFunc(h.servePage)),
 		"GET /api/v1/status":              http.HandlerFunc(h.deps.Reporter.ServeStatus),
 		"GET /api/v1/gaps":                http.HandlerFunc(h.deps.Reporter.ServeGaps),
 		"GET /api/v1/top":                 http.HandlerFunc(h.deps.Reporter.Meter.ServeTop),
@@ -117,7 +120,7 @@ func (h *webHandler) routes() http.Handler {
 	} {
 		mux.Handle(pattern, listener.LimitRequests(readersMax, readersPerClientMax, listener.BuildOneAtATime(handler)))
 	}
-	mux.HandleFunc("GET /runbook", serveRunbook)
+	mux.Handle("GET /runbook", compress(http.HandlerFunc(serveRunbook)))
 	mux.HandleFunc("POST /insert/", adviseOnVminsertPath)
 	mux.HandleFunc("GET /-/healthy", func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = fmt.Fprintln(w, "highlander is healthy.")
