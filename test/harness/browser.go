@@ -86,3 +86,31 @@ func (b *Browser) Click(selector string) {
 	b.t.Helper()
 	b.WaitFor(fmt.Sprintf("(e => (e?.focus(), e?.click(), e !== null))(document.querySelector(%q))", selector), "true")
 }
+
+// The codes of keys without a character, for Press.
+const (
+	KeyEnter  = "\uE007"
+	KeyEscape = "\uE00C"
+)
+
+// Press types keys into the element that has the focus.
+func (b *Browser) Press(keys string) {
+	b.t.Helper()
+	var actions []Map
+	for _, key := range keys {
+		actions = append(actions, Map{"type": "keyDown", "value": string(key)}, Map{"type": "keyUp", "value": string(key)})
+	}
+	b.call(http.MethodPost, "/actions", Map{"actions": []Map{{"type": "key", "id": "keyboard", "actions": actions}}})
+}
+
+// Command runs a command of the Chrome DevTools Protocol, and returns its result.
+func (b *Browser) Command(name string, parameters Map) json.RawMessage {
+	b.t.Helper()
+	return b.call(http.MethodPost, "/goog/cdp/execute", Map{"cmd": name, "params": parameters})
+}
+
+// Resize sets the size of the viewport in CSS pixels.
+func (b *Browser) Resize(width, height int) {
+	b.t.Helper()
+	b.Command("Emulation.setDeviceMetricsOverride", Map{"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false})
+}
