@@ -96,6 +96,9 @@ func (o *Options) dictionaryBytesMax() int64 { return 8 * o.MaxBodyBytes }
 // thus has the same request id, whichever labels it defines. On success, it sets rq.compactResult.
 func (h *Handler) restoreCompact(l *leadership, rq *request, block *decode.Buffer) error {
 	if err := rq.CheckAccess(rq.From.Group); err != nil { // a client that may not write gets no dictionary
+		if from, ok := rq.SourceFor(wire.Identity{}); ok {
+			h.observeForbidden(l, from)
+		}
 		return err
 	}
 	body, err := compact.Parse(rq.Body)

@@ -35,7 +35,7 @@
 //	answer.go     sends the answer. Its table maps each outcome to a status
 //
 // lead.go connects the parts when a node is elected, and has the leader's ticks. operator.go serves an operator's commands,
-// late.go the batches of a refill, and observations.go the status.
+// late.go the batches of a refill, and observations.go the status. denied.go tells package gaps of requests that get 401 or 403.
 // Package egress reads the batches from the log and sends them to the destinations.
 // server/adapters.go connects both packages with the log.
 //

@@ -50,6 +50,7 @@ func (s *Server) openPorts() error {
 	}
 	s.web = listener.New("web port", port, webConnectionLimit(), s.webServer())
 	s.web.Rejections = &listener.Rejections{Now: s.options.Now}
+	s.web.ObserveDenied = s.ingest.ObserveDenied
 	s.web.ProbePaths = web.ProbePaths(c.Web)
 	s.onClose("web port", s.web.Close)
 	socket, err := listenAdminWhenPossible(c.Storage.Path, s.logger)
@@ -134,6 +135,7 @@ func (s *Server) socketRoutes() http.Handler {
 func (s *Server) peerRoutes() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("POST "+ingest.ForwardPath, s.ingest.ForwardHandler())
+	mux.HandleFunc("POST "+ingest.DeniedPath, s.ingest.ServeDenied)
 	mux.Handle(ingest.StandbyPath, s.ingest.StandbyHandler())
 	mux.HandleFunc("GET "+status.LocalPath, s.reporter.ServeLocal)
 	mux.Handle("POST "+failover.Path, s.failover)

@@ -146,6 +146,21 @@ func (f *Finder) ObserveExcerpt(o commit.Origin, part wire.Part, present int64) 
 	f.findOrAdd(o.Source.Group).observeExcerpt(part, o.Protocol, present, f.deps.Now())
 }
 
+// ObserveDenial records that a request in the name of one of the group's sources got 401 or 403. Any client can claim
+// that name, so this only decides the cause of a gap: it neither opens one, nor delays it, nor ends a silence.
+func (f *Finder) ObserveDenial(id fsm.GroupID) {
+	f.mu.RLock()
+	g := f.groups[id]
+	f.mu.RUnlock()
+	if g == nil {
+		return
+	}
+	now := f.deps.Now()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.rejectedUntil = now.UnixMilli()
+}
+
 // Run keeps the state up to date until ctx is done.
 func (f *Finder) Run(ctx context.Context) {
 	for tick := periodic.After(tickInterval); ; {
@@ -230,7 +245,8 @@ func (f *Finder) updateGroup(g *group, passed time.Duration) {
 }
 
 // differs reports whether committing w would change the state, which currently has known. Provisional gaps are compared
-// only by their periods, and HasUp matters only once there is an interval, so a healthy group causes no entries.
+// only by their periods and causes, and HasUp matters only once there is an interval, so a healthy group causes no
+// entries.
 func differs(w, known *fsm.GapWatch) bool {
 	if w.Interval != known.Interval || len(w.Final) > 0 {
 		return true
@@ -238,5 +254,7 @@ func differs(w, known *fsm.GapWatch) bool {
 	if w.Interval > 0 && w.HasUp != known.HasUp {
 		return true
 	}
-	return !slices.EqualFunc(w.Provisional, known.Provisional, func(a, b fsm.GapRecord) bool { return a.Period == b.Period })
+	return !slices.EqualFunc(w.Provisional, known.Provisional, func(a, b fsm.GapRecord) bool {
+		return a.Period == b.Period && a.Cause == b.Cause
+	})
 }

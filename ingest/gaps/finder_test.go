@@ -73,6 +73,14 @@ func (s *site) scrape(metric string, from, to, step int64) {
 	}
 }
 
+// deny reports a request with a wrong password every ten seconds of a period.
+func (s *site) deny(from, to int64) {
+	for at := from; at <= to; at += 10 {
+		s.waitUntil(at)
+		s.ObserveDenial(fixture.Group)
+	}
+}
+
 func (s *site) listed() (text string) {
 	records, _ := s.leader.Gaps()
 	for _, g := range records {
@@ -115,6 +123,33 @@ func TestFinder(t *testing.T) {
 			s.waitUntil(100)
 			s.rejection = nil
 			s.scrape("up", 300, 360, 15)
+		}},
+		"a source has a wrong password": {want: "rejected 60-200;", play: func(s *site) {
+			s.scrape("up", 0, 60, 10)
+			s.deny(70, 190)
+			s.scrape("up", 200, 260, 10)
+		}},
+		"a source restarts with a wrong password, and the leader changes": {want: "rejected 60-300;", play: func(s *site) {
+			s.scrape("up", 0, 60, 10)
+			s.deny(120, 190)
+			s.waitUntil(195)
+			expect.Equal(s.t, "meanwhile", s.listed(), "rejected since 60;")
+			s.elect()
+			s.scrape("up", 300, 360, 10)
+		}},
+		"a wrong password neither opens a gap nor explains a later one": {want: "silent 200-300;", play: func(s *site) {
+			for at := int64(0); at <= 200; at += 10 {
+				s.deny(at, min(at, 150))
+				s.scrape("up", at, at, 1)
+			}
+			s.scrape("up", 300, 360, 10)
+		}},
+		"a wrong password does not keep a gap provisional": {want: "silent 60-200;", play: func(s *site) {
+			s.scrape("up", 0, 60, 10)
+			for at := int64(200); at <= 240; at += 10 {
+				s.scrape("up", at, at, 1)
+				s.deny(at, at)
+			}
 		}},
 		"the usual pause of a slow sender is no silence": {want: "", play: func(s *site) {
 			s.scrape("up", 0, 300, 60)

@@ -72,7 +72,7 @@ func (r *Router) bufferOrWrite(ctx context.Context, rq *Request) (a Answer, err 
 // write to the group, or if there are too many sources. It sets rq.seen, the tracker's record of the source, which all
 // later steps use.
 func (r *Router) authorizeAndTrack(rq *Request) (err error) {
-	if err = rq.checkPermission(&rq.From); err != nil {
+	if err = r.authorize(rq, &rq.From); err != nil {
 		return err
 	}
 	if rq.seen, err = r.deps.Tracker.NoteArrival(rq.From); err != nil {

@@ -70,6 +70,15 @@ func (rq *Request) identifyByLabels(labels wire.Identity) (owner tracker.Request
 	return owner, decode.Rejection{}
 }
 
+// SourceFor returns the source to which series with these labels belong, unless such series are rejected.
+func (rq *Request) SourceFor(labels wire.Identity) (owner tracker.Request, ok bool) {
+	if rq.From.Source != "" {
+		return rq.From, true
+	}
+	owner, rejected := rq.identifyByLabels(labels)
+	return owner, rejected.Reason == ""
+}
+
 // identityWithoutSource returns the identity for metadata and rejected series that belong to no source. The default group counts them.
 func (rq *Request) identityWithoutSource() tracker.Request {
 	return tracker.Request{Group: fsm.GroupID{Tenant: rq.From.Group.Tenant, Name: rq.Routing.DefaultGroup}, NeverCurrent: true}
@@ -109,7 +118,7 @@ func (r *Router) divideBySource(ctx context.Context, rq *Request) (Answer, error
 	shares, total, exemplars := rq.sortSeriesBySource(), len(rq.Scan.Series), rq.Scan.Rejected.Exemplars
 	var answers []Answer
 	shares = slices.DeleteFunc(shares, func(s share) bool {
-		err := rq.checkPermission(&s.owner)
+		err := r.authorize(rq, &s.owner)
 		if err != nil {
 			answers = append(answers, AnswerFor(err))
 		}

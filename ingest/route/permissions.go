@@ -37,6 +37,15 @@ func (e *Envelope) checkPermission(to *tracker.Request) error {
 	return Refuse(Forbidden, fmt.Sprintf("%s may not write to group %q of tenant %q: web.permissions does not allow it", c, to.Group.Name, to.Group.Tenant))
 }
 
+// authorize is checkPermission for samples, which their sender may now drop.
+func (r *Router) authorize(rq *Request, owner *tracker.Request) error {
+	err := rq.checkPermission(owner)
+	if err != nil {
+		r.deps.Denied(*owner)
+	}
+	return err
+}
+
 func (c *Client) String() string {
 	switch {
 	case c.User != "":

@@ -27,7 +27,8 @@ type rig struct {
 func newRig(t *testing.T) *rig {
 	l := fixture.NewLeader(t)
 	return &rig{Leader: l, t: t, options: route.Options{DefaultGroup: "default"}, router: route.New(route.Deps{
-		State: l.FSM, Tracker: l.Tracker, Elector: l.Elector, Merger: l.Merger, Log: l.Commit, Counters: l.Counters,
+		Denied: func(tracker.Request) {},
+		State:  l.FSM, Tracker: l.Tracker, Elector: l.Elector, Merger: l.Merger, Log: l.Commit, Counters: l.Counters,
 		Confirm: func(context.Context) error { return nil }, GroupGate: func(fsm.GroupID) error { return nil },
 		Now: time.Now, StandbysDecoded: prometheus.NewCounter(prometheus.CounterOpts{}),
 	})}

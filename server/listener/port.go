@@ -28,6 +28,9 @@ type Port struct {
 	// ProbePaths respond with their status alone to a GET or HEAD request without a password. Set it before Serve.
 	ProbePaths []string
 
+	// ObserveDenied, if set before Serve, gets each request before this port responds with 401 or 403.
+	ObserveDenied func(http.ResponseWriter, *http.Request)
+
 	name        string // name of the port in errors
 	listener    net.Listener
 	server      *http.Server
@@ -74,6 +77,7 @@ func (p *Port) serve(configFile string, logger *slog.Logger) error {
 		}
 		checked := newCredentials(files, routes)
 		checked.probePaths = p.ProbePaths
+		checked.observeDenied = p.ObserveDenied
 		p.server.Handler = checked // instead of the toolkit's handler
 		p.files.Store(files)
 	}
