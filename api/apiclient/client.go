@@ -97,7 +97,7 @@ func (c *Client) Do(ctx context.Context, r Request, result any) error {
 		return err
 	}
 	if err := json.Unmarshal(content, result); err != nil {
-		return fmt.Errorf("%s did not respond with JSON: %w", c.where, err)
+		return c.addProxyAdvice(fmt.Errorf("%s did not respond with JSON: %w", c.where, err))
 	}
 	return nil
 }
@@ -120,7 +120,7 @@ func (c *Client) Fetch(ctx context.Context, r Request) ([]byte, error) {
 	}
 	response, err := c.http.Do(request)
 	if err != nil {
-		return nil, &Error{error: c.explainError(err)}
+		return nil, &Error{error: c.addProxyAdvice(c.explainError(err))}
 	}
 	defer response.Body.Close()
 	content, err := io.ReadAll(io.LimitReader(response.Body, answerBytesMax))
@@ -128,7 +128,7 @@ func (c *Client) Fetch(ctx context.Context, r Request) ([]byte, error) {
 		return nil, &Error{error: c.explainError(err)}
 	}
 	if response.StatusCode != http.StatusOK {
-		return nil, &Error{errorFromAnswer(response, content), response.StatusCode}
+		return nil, &Error{c.errorFromAnswer(response, content), response.StatusCode}
 	}
 	return content, nil
 }
@@ -161,7 +161,7 @@ func (c *Client) DoPatiently(ctx context.Context, r Request, result any, wait fu
 }
 
 // errorFromAnswer returns the error in a node's answer.
-func errorFromAnswer(response *http.Response, content []byte) error {
+func (c *Client) errorFromAnswer(response *http.Response, content []byte) error {
 	var answer struct {
 		Error string `json:"error"`
 	}
@@ -175,8 +175,31 @@ func errorFromAnswer(response *http.Response, content []byte) error {
 		return fmt.Errorf("the node requires a user and a password; for example: --url %s://USER:PASSWORD@n1:6745", asked.Scheme)
 	case response.StatusCode == http.StatusBadRequest && asked.Scheme == "http" && bytes.Contains(content, []byte("HTTPS")):
 		return fmt.Errorf("%s serves HTTPS: use https:// in the URL", asked.Host)
+	case asked.Scheme == "http" && c.findProxy(asked) != nil: // with HTTPS, a response has passed through a tunnel
+		return c.addProxyAdvice(fmt.Errorf("the proxy or the node responded with %s", response.Status))
 	}
 	return fmt.Errorf("the node responded with %s", response.Status)
+}
+
+// findProxy returns the proxy that the environment sets for a URL, or nil.
+func (c *Client) findProxy(target *url.URL) (proxy *url.URL) {
+	if transport, ok := c.http.Transport.(*http.Transport); ok && transport.Proxy != nil {
+		proxy, _ = transport.Proxy(&http.Request{URL: target}) // the request itself reports an invalid proxy
+	}
+	return proxy
+}
+
+// addProxyAdvice names the proxy, if there is one, in an error that the proxy may have caused.
+func (c *Client) addProxyAdvice(err error) error {
+	target, invalid := url.Parse(c.base)
+	if invalid != nil {
+		return err
+	}
+	proxy := c.findProxy(target)
+	if proxy == nil {
+		return err
+	}
+	return fmt.Errorf("%w; the request went through the proxy %s; to bypass it, add %s to NO_PROXY", err, proxy.Host, target.Hostname())
 }
 
 // explainError adds advice to the error of a request that got no answer.
