@@ -32,8 +32,8 @@ func (d *doctor) checkDestinations(tenant string) {
 		isHighlander := false
 		if u, err := url.Parse(r.URL); err == nil {
 			var date time.Time
-			date, isHighlander = d.askHealth(u.Scheme + "://" + u.Host)
-			if isHighlander && d.isOwnCluster(u.Scheme+"://"+u.Host) {
+			date, isHighlander = d.askHealth(u.Scheme+"://"+u.Host, &r.HTTP.ProxyConfig)
+			if isHighlander && d.isOwnCluster(u.Scheme+"://"+u.Host, &r.HTTP.ProxyConfig) {
 				d.addFinding(api.Critical, r.Name+" is highlander itself: "+config.ShowURL(r.URL), "Give it the URL of the storage.")
 				continue
 			}

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"time"
 
+	promconfig "github.com/prometheus/common/config"
+
 	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/internal/humanize"
@@ -46,7 +48,7 @@ func (d *doctor) checkNodes() {
 			d.addFinding(Fine, "node "+address+" is reachable", "")
 			host, _, _ := net.SplitHostPort(address)
 			_, port, _ := net.SplitHostPort(d.config.Web.ListenAddress) // the other node may use another web port; then its clock is not checked
-			date, _ := d.askHealth("http://" + net.JoinHostPort(host, port) + d.config.Web.PathPrefix())
+			date, _ := d.askHealth("http://"+net.JoinHostPort(host, port)+d.config.Web.PathPrefix(), new(promconfig.ProxyConfig))
 			d.checkClock("node "+address, date)
 		}
 	}
@@ -164,8 +166,8 @@ const answerBytesMax = 64 << 20
 
 // isOwnCluster reports whether the highlander at a URL belongs to the cluster of the running node. A destination with
 // that URL would send the cluster's samples back to it.
-func (d *doctor) isOwnCluster(base string) bool {
-	response, err := doctorClient().Get(base + "/api/v1/status")
+func (d *doctor) isOwnCluster(base string, proxy *promconfig.ProxyConfig) bool {
+	response, err := doctorClient(proxy).Get(base + "/api/v1/status")
 	if err != nil {
 		return false
 	}
@@ -175,20 +177,35 @@ func (d *doctor) isOwnCluster(base string) bool {
 	return err == nil && d.cluster != "" && doc.Cluster.UUID == d.cluster
 }
 
-func doctorClient() *http.Client {
-	return &http.Client{Timeout: doctorTimeout, Transport: &http.Transport{DisableKeepAlives: true, Proxy: http.ProxyFromEnvironment}}
+// doctorClient returns a client that uses only the given proxy. The node also ignores http_proxy, unless a destination
+// has proxy_from_environment.
+func doctorClient(proxy *promconfig.ProxyConfig) *http.Client {
+	transport := &http.Transport{DisableKeepAlives: true, Proxy: proxy.Proxy(), ProxyConnectHeader: proxy.GetProxyConnectHeader()}
+	return &http.Client{Timeout: doctorTimeout, Transport: transport}
 }
 
-// askHealth asks an HTTP server for /-/healthy. It returns the server's time, and whether the server is highlander.
-func (d *doctor) askHealth(base string) (date time.Time, isHighlander bool) {
-	response, err := doctorClient().Get(base + "/-/healthy")
+// askHealth asks an HTTP server for /-/healthy. It returns the server's time, and whether the server is highlander. The
+// time is zero if the response may be an error page of the proxy.
+func (d *doctor) askHealth(base string, proxy *promconfig.ProxyConfig) (date time.Time, isHighlander bool) {
+	response, err := doctorClient(proxy).Get(base + "/-/healthy")
 	if err != nil {
 		return date, false
 	}
 	defer response.Body.Close()
-	date, _ = http.ParseTime(response.Header.Get("Date"))
+	if response.StatusCode == http.StatusOK || response.TLS != nil || !usesProxy(proxy, response.Request) {
+		date, _ = http.ParseTime(response.Header.Get("Date"))
+	}
 	text, _ := io.ReadAll(io.LimitReader(response.Body, 100))
 	return date, strings.HasPrefix(string(text), "highlander is healthy")
+}
+
+func usesProxy(proxy *promconfig.ProxyConfig, r *http.Request) bool {
+	find := proxy.Proxy()
+	if find == nil {
+		return false
+	}
+	address, err := find(r)
+	return err == nil && address != nil
 }
 
 // clockMax is the largest difference between two clocks that the doctor accepts. HTTP tells the time in whole seconds.
