@@ -27,6 +27,8 @@ type WebFile struct {
 		CertFile     string   `yaml:"cert_file"`
 		Cert         string   `yaml:"cert"`
 		ClientAuth   string   `yaml:"client_auth_type"`
+		ClientCAFile string   `yaml:"client_ca_file"`
+		ClientCA     string   `yaml:"client_ca"`
 		AllowedNames []string `yaml:"client_allowed_sans"`
 	} `yaml:"tls_server_config"`
 	RateLimit map[string]any    `yaml:"rate_limit"`

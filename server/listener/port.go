@@ -12,11 +12,13 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"path/filepath"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/exporter-toolkit/web"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/ingest"
 )
 
@@ -36,6 +38,7 @@ type Port struct {
 	server      *http.Server
 	connections *connections
 	files       atomic.Pointer[webFiles] // nil without a web configuration file
+	isServing   atomic.Bool              // files has been set
 }
 
 // New returns a port that allows connectionsMax connections. It answers requests after Serve is called.
@@ -81,6 +84,7 @@ func (p *Port) serve(configFile string, logger *slog.Logger) error {
 		p.server.Handler = checked // instead of the toolkit's handler
 		p.files.Store(files)
 	}
+	p.isServing.Store(true)
 	if p.Rejections != nil {
 		p.Rejections.isUser = p.isUser
 		p.server.Handler = p.Rejections.watchAnswers(p.server.Handler)
@@ -112,6 +116,19 @@ func (p *Port) CheckFile() error {
 		}
 	}
 	return err
+}
+
+// LoginHashes returns config.WebFile.LoginHashes of the settings in force. It returns nil until the port serves.
+func (p *Port) LoginHashes() map[string]string {
+	if !p.isServing.Load() {
+		return nil
+	}
+	files := p.files.Load()
+	if files == nil {
+		return new(config.WebFile).LoginHashes("")
+	}
+	file, _ := files.readFile() // after an error, this is the last valid file
+	return file.LoginHashes(filepath.Dir(files.path))
 }
 
 // ErrClosed means that all TLS handshakes fail, or that all requests get 503.

@@ -223,6 +223,8 @@ type NodeReport struct {
 	LogLimit *int64            `json:"log_limit_bytes,omitempty"` // see disk.Storage.LogLimit
 	// RefusesEntries is true if the node's disk has no room for the leader's entries.
 	RefusesEntries bool `json:"refuses_entries,omitempty"`
+	// Logins has config.WebFile.LoginHashes. It is not a part of Hashes, because older releases do not report it.
+	Logins map[string]string `json:"logins,omitempty"`
 	failover.Report
 }
 

@@ -1,6 +1,7 @@
 package problems
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -162,9 +163,10 @@ func findLevelHeld(l *Observation, report func(api.Problem)) {
 }
 
 // findConfigurationDiffers reports reachable nodes that run with different configurations. It reports one problem for
-// all nodes, because nobody knows which file is right. If a single node differs from the rest, the text names it.
+// all nodes, because nobody knows which file is right. Different logins are a second problem.
 func findConfigurationDiffers(l *Observation, report func(api.Problem)) {
-	hashes, nodes := map[string]string{}, map[string]int{} // hashes by node, and number of nodes by hash
+	findLoginsDiffer(l, report)
+	hashes := map[string]string{} // by node
 	for _, m := range l.Members {
 		if m.Reachable && m.Info.ConfigHash != "" {
 			hashes[m.Name] = m.Info.ConfigHash
@@ -172,17 +174,9 @@ func findConfigurationDiffers(l *Observation, report func(api.Problem)) {
 			hashes[m.Name] = m.UUID
 		}
 	}
-	for _, hash := range hashes {
-		nodes[hash]++
-	}
-	if len(nodes) < 2 {
+	sentence := describeDifference(hashes, "a different configuration", "different configurations")
+	if sentence == "" {
 		return
-	}
-	names := slices.Sorted(maps.Keys(hashes))
-	sentence := fmt.Sprintf("%s have different configurations", humanize.List(names))
-	if odd := slices.IndexFunc(names, func(name string) bool { return nodes[hashes[name]] == 1 }); odd >= 0 && len(nodes) == 2 {
-		others := slices.Concat(names[:odd], names[odd+1:])
-		sentence = fmt.Sprintf("%s has a different configuration from %s", names[odd], humanize.List(others))
 	}
 	if keys := l.differingKeys(); len(keys) > 0 {
 		sentence += ": " + strings.Join(keys, ", ")
@@ -192,6 +186,59 @@ func findConfigurationDiffers(l *Observation, report func(api.Problem)) {
 		Action: "Give every node the same configuration, and reload. If the problem persists, restart the nodes one at a time: some keys need a restart. " +
 			"`highlander config show` shows the configuration of a node.",
 	})
+}
+
+// findLoginsDiffer reports nodes whose web configuration files admit different clients. Witnesses count too, because
+// they forward writes. A key that a node does not report is not compared with that node.
+func findLoginsDiffer(l *Observation, report func(api.Problem)) {
+	var keys []string
+	for _, one := range l.Reports {
+		for key, hash := range one.Logins {
+			for _, other := range l.Reports {
+				if theirs, isReported := other.Logins[key]; isReported && theirs != hash && !slices.Contains(keys, key) {
+					keys = append(keys, key)
+				}
+			}
+		}
+	}
+	if len(keys) == 0 {
+		return
+	}
+	slices.Sort(keys)
+	hashes := map[string]string{} // by node
+	for name, one := range l.Reports {
+		for _, key := range keys {
+			if hash, isReported := one.Logins[key]; isReported {
+				hashes[name] += hash
+			}
+		}
+	}
+	report(api.Problem{
+		Subject: "web.config_file",
+		Text:    describeDifference(hashes, "different logins", "different logins") + ": " + strings.Join(keys, ", "),
+		Detail:  "Each node checks logins by its own file, and Prometheus drops the samples that a node rejects.",
+		Action:  "Give every node the same users and client certificate settings in its web.config_file.",
+	})
+}
+
+// describeDifference says which nodes differ, given a hash for each node. It returns "" if none does. With two variants,
+// the nodes of the rarer one have whatOne, such as "a different configuration". With more, all nodes have whatAll.
+func describeDifference(hashes map[string]string, whatOne, whatAll string) string {
+	names, byHash := slices.Sorted(maps.Keys(hashes)), map[string][]string{}
+	for _, name := range names {
+		byHash[hashes[name]] = append(byHash[hashes[name]], name)
+	}
+	variants := slices.SortedFunc(maps.Values(byHash), func(a, b []string) int {
+		return cmp.Or(len(a)-len(b), slices.Compare(a, b))
+	})
+	switch len(variants) {
+	case 0, 1:
+		return ""
+	case 2:
+		odd, others := variants[0], variants[1]
+		return fmt.Sprintf("%s %s %s from %s", humanize.List(odd), humanize.VerbForm(len(odd), "has", "have"), whatOne, humanize.List(others))
+	}
+	return fmt.Sprintf("%s have %s", humanize.List(names), whatAll)
 }
 
 // differingKeys returns the sorted configuration keys whose values are not the same on all nodes. Each node reports a

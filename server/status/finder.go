@@ -84,7 +84,9 @@ func (f *Finder) Update() {
 	now, p := f.deps.Now(), f.reporter.problems
 	l := f.observeThisNode(now)
 	own := l.FindOwn()
-	f.reporter.own.Store(problems.NodeReport{Problems: own, Hashes: l.Config.Hashes(), FullIn: api.FiniteOrNil(l.Disk.TimeToFull)})
+	f.reporter.own.Store(problems.NodeReport{
+		Problems: own, Hashes: l.Config.Hashes(), Logins: f.web.LoginHashes(), FullIn: api.FiniteOrNil(l.Disk.TimeToFull),
+	})
 	destinations := f.deps.State.Destinations()
 	f.reporter.history.AddPoints(destinations, now)
 	if l.Leaderless == nil { // a node that is not ready may still be replaying old drops from its log
