@@ -5,8 +5,10 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
@@ -122,4 +124,14 @@ func TestFloodOfDeniedRequestsIsHardlyRead(t *testing.T) {
 			c.leading().idle()
 		})
 	}
+}
+
+func TestDeniedBodyThatStallsClosesItsConnection(t *testing.T) {
+	t.Parallel()
+	run(t, 1, func(c *cluster) {
+		w, r := httptest.NewRecorder(), newPost(c.sample("__name__", "m"))
+		r.Body = io.NopCloser(iotest.ErrReader(os.ErrDeadlineExceeded))
+		c.leading().ObserveDenied(w, r)
+		expect.Equal(c, "Connection", w.Header().Get("Connection"), "close")
+	})
 }
