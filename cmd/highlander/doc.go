@@ -10,7 +10,8 @@
 // # Invariants
 //
 //	CLI-1  The exit status is 0 for done, 1 for failed (the reason is on stderr, or was printed) and 2 for a command line that makes
-//	       no sense: an unknown command or flag, a missing or surplus argument, a value that cannot be read.
+//	       no sense: an unknown command or flag, a missing or surplus argument, a value that cannot be read, a second
+//	       value for a flag that takes one.
 //	CLI-2  Flags work before and after arguments, and before and after the command; `--` ends them.
 //	CLI-3  A flag beats its environment variable, which beats the file, which beats the default. An empty variable is none.
 //	CLI-4  Nothing that came over the network reaches a terminal unquoted: sources choose their own names.

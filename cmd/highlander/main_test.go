@@ -153,6 +153,8 @@ func TestUsageErrors(t *testing.T) {
 		{"config default x", `unexpected argument "x"`},
 		{"wal dump --from x", `--from: expected a whole number of 0 or more, got "x"`},
 		{"tls node ../n1", `NAME: expected the name of a node, got "../n1"`},
+		{"-o json status --output table", `flag --output is repeated, but takes only one value`},
+		{"members --wide --wide=false", `flag --wide is repeated`},
 		{"tls ca --days 0", `--days: expected 1 to 36500, got 0`},
 	}
 	for _, tt := range tests {
@@ -164,6 +166,28 @@ func TestUsageErrors(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestNoCommandIgnoresARepeatedFlag(t *testing.T) {
+	app := newTestProgram().app()
+	leaves(app.Commands, "", func(path string, c *cli.Command) {
+		for name, flag := range collectFlags(c) {
+			first, second := "--"+flag.Names()[0]+"=1", "--"+name+"=0" // valid for switches and numbers
+			if flag.Names()[0] == "output" {
+				first, second = "--output=json", "--"+name+"=table"
+			}
+			words := slices.Concat([]string{first}, strings.Fields(path), strings.Fields(c.ArgsUsage), []string{second})
+			line, err := parseCommandLine(app, words)
+			if _, isList := flag.(cli.DocGenerationSliceFlag); isList {
+				expect.NoError(t, err)
+				expect.Equal(t, fmt.Sprint(words), len(line.flags), 2)
+			} else if err == nil || !strings.Contains(err.Error(), "--"+flag.Names()[0]+" is repeated") {
+				t.Errorf("%s: %v", words, err)
+			}
+		}
+	})
+	_, err := parseCommandLine(app, strings.Fields("destination skip lts -y --yes"))
+	expect.NoError(t, err)
 }
 
 func TestUsageErrorOfEnvironment(t *testing.T) {
