@@ -32,6 +32,11 @@ type ClusterChange struct {
 	Force   bool   `json:"force,omitempty"`   // remove the node although it still answers
 }
 
+// ChangeResult is part of the result of a command that also succeeds if there is nothing to do.
+type ChangeResult struct {
+	Changed *bool `json:"changed,omitempty"` // nodes up to 1.13.0 omit it
+}
+
 // StopResult is the result of ok-to-stop for a node that may be stopped.
 type StopResult struct {
 	ClusterChange
@@ -57,6 +62,7 @@ type SourceChange struct {
 
 // SourceResult is the result of a command about a group or one of its sources.
 type SourceResult struct {
+	ChangeResult
 	Warning string `json:"warning,omitempty"` // the command was carried out, and may do harm
 }
 
@@ -68,6 +74,12 @@ type DestinationChange struct {
 	Op   string `json:"op"` // pause, resume, skip, skip_moved or forget
 	Name string `json:"name"`
 	To   uint64 `json:"to,omitempty"` // index of the last entry to skip; 0: the whole backlog
+}
+
+// DestinationResult is the result of a command about a destination.
+type DestinationResult struct {
+	ChangeResult
+	Effect
 }
 
 // LetterSelection says which dead letters a command is about. An empty field matches all dead letters.

@@ -150,6 +150,7 @@ type ReplayChange struct {
 
 // ReplayEffect has the samples that a replay sends, or that cancel and give_up have given up.
 type ReplayEffect struct {
+	ChangeResult
 	ID       uint64    `json:"id,omitempty"` // see ReplayStatus.ID
 	Samples  uint64    `json:"samples"`
 	Bytes    uint64    `json:"bytes,omitempty"`

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 
 	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/api/apiclient"
+	"github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/internal/humanize"
 )
 
@@ -31,9 +33,11 @@ func clusterCommand(p *program) *cli.Command {
 			{Name: "leave", Usage: "take this node out of its cluster",
 				Description: "A leader hands leadership over first. Afterwards this node starts only with\n" +
 					"\"highlander run --cluster.rejoin\".",
-				Flags: adminFlags(), Action: p.action(leaveCluster)},
+				Flags: adminFlags(ignoreNotFoundFlag("this node has already left")), Action: p.action(leaveCluster)},
 			{Name: "remove", ArgsUsage: "NAME|UUID", Usage: "remove a lost node from the cluster",
-				Flags: adminFlags(&cli.BoolFlag{Name: "force", Usage: "remove it even if it still responds"}), Action: p.action(removeNode)},
+				Flags: adminFlags(&cli.BoolFlag{Name: "force", Usage: "remove it even if it still responds"},
+					ignoreNotFoundFlag("the cluster has no such node")),
+				Action: p.action(removeNode)},
 			{Name: "transfer-leadership", ArgsUsage: "[NAME]", Usage: "make another node the leader: NAME, or the most up-to-date node",
 				Flags: adminFlags(), Action: p.action(transferLeadership)},
 			{Name: "recover", Usage: "continue with this stopped node alone, after the majority of the nodes was lost",
@@ -41,10 +45,10 @@ func clusterCommand(p *program) *cli.Command {
 					"The other nodes are asked first, for five seconds. If they have a leader the command fails: start this node\n" +
 					"instead. Nodes of the old cluster that come back are refused; they can join with an empty data directory.\n" +
 					"Give this command the flags or the configuration file that the node runs with.",
-				Flags: nodeFlags(
+				Flags: append(nodeFlags(
 					&cli.BoolFlag{Name: "force", Category: "cluster", Usage: "continue unless other nodes have a leader or a newer log"},
 					&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Category: "cluster", Usage: "do not ask for confirmation"},
-				),
+				), outputFlag()),
 				Action: p.action(recoverCluster)},
 		},
 	}
@@ -77,7 +81,14 @@ func transferLeadership(c *invocation) error {
 	if name != "" {
 		next = "Node " + name
 	}
-	return c.sendChange("/v1/cluster/transfer-leadership", api.ClusterChange{Node: name}, "%s is the leader now.", next)
+	result := struct {
+		api.ChangeResult
+		api.ClusterChange
+	}{Node: name}
+	if err := c.nodeClient().post("/v1/cluster/transfer-leadership", result.ClusterChange, &result.ChangeResult); err != nil {
+		return err
+	}
+	return c.out.printDone(result, "%s is the leader now.", next)
 }
 
 func recoverCluster(c *invocation) error {
@@ -92,8 +103,9 @@ func recoverCluster(c *invocation) error {
 	if err := c.recover(c.ctx, options.Config, c.Bool("force"), options.Logger); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(c.out, "The node in %s is a cluster of one now. Start it with \"highlander run\".\n", printable(dir))
-	return err
+	return c.out.withChanged(true).print(struct{}{}, func() {
+		fmt.Fprintf(c.out, "The node in %s is a cluster of one now. Start it with \"highlander run\".\n", printable(dir))
+	})
 }
 
 const (
@@ -179,10 +191,10 @@ func joinCluster(c *invocation) error {
 				return err
 			}
 			if result.WasMember {
-				return c.out.printDone(change, "This node already belongs to the cluster at %s; nothing was changed.",
+				return c.out.withChanged(false).printDone(change, "This node already belongs to the cluster at %s; nothing was changed.",
 					change.Address)
 			}
-			return c.out.printDone(change, "This node has joined the cluster at %s.", change.Address)
+			return c.out.withChanged(true).printDone(change, "This node has joined the cluster at %s.", change.Address)
 		case <-time.After(joinProgressInterval):
 			doc, _ := c.readStatus() // the join has its own error if the node does not respond
 			for _, m := range doc.Cluster.Nodes {
@@ -197,13 +209,28 @@ func joinCluster(c *invocation) error {
 // leaveCluster runs `cluster leave`, which takes this node out of its cluster. If Prometheus servers have a
 // remote_write entry of their own for the node (a path), it then explains how to remove that entry.
 func leaveCluster(c *invocation) error {
+	var change api.ClusterChange
+	node := c.nodeClient()
+	if c.Bool(ignoreNotFound) && node.hasLeft() {
+		return c.out.withChanged(false).printDone(change, "This node has already left its cluster; nothing was changed.")
+	}
 	doc, _ := c.readStatus() // only for the advice; the command has an error of its own if the node does not respond
-	const done = "This node has left its cluster. To start it again, use --cluster.rejoin."
-	if err := c.sendChange("/v1/cluster/leave", api.ClusterChange{}, done); err != nil {
+	if err := node.post("/v1/cluster/leave", change, nil); err != nil {
 		return err
 	}
+	err := c.out.withChanged(true).printDone(change, "This node has left its cluster. To start it again, use --cluster.rejoin.")
 	c.advise(describePathRemoval(doc.Groups, doc.Node.ID))
-	return nil
+	return err
+}
+
+// hasLeft reports whether the node has left its cluster, or has learned that it was removed. Such a node exits, so only
+// its data directory can tell it from a member that is down.
+func (n *nodeClient) hasLeft() bool {
+	if n.unfit != nil {
+		return false
+	}
+	identity, err := cluster.PeekIdentity(filepath.Dir(n.socket))
+	return err == nil && identity.Left
 }
 
 // removeNode runs `cluster remove` for the node with the given name or UUID. If Prometheus servers have a remote_write
@@ -212,7 +239,14 @@ func removeNode(c *invocation) error {
 	name := c.Args().First()
 	doc, _ := c.readStatus() // as above
 	change := api.ClusterChange{Node: name, Force: c.Bool("force")}
-	if err := c.sendChange("/v1/cluster/remove", change, "Node %s is removed.", name); err != nil {
+	err := c.nodeClient().post("/v1/cluster/remove", change, nil)
+	if c.Bool(ignoreNotFound) && isNotFound(err) {
+		return c.out.withChanged(false).printDone(change, "Nothing to remove: %s", err)
+	}
+	if err != nil {
+		return err
+	}
+	if err := c.out.withChanged(true).printDone(change, "Node %s is removed.", name); err != nil {
 		return err
 	}
 	if i := slices.IndexFunc(doc.Cluster.Nodes, func(m api.MemberStatus) bool { return m.UUID == name }); i >= 0 {

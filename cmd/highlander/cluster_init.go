@@ -39,6 +39,7 @@ func initCommand(p *program) *cli.Command {
 			&cli.StringSliceFlag{Name: moveFlag, Usage: "`NAME=HOST` give an existing node a new address; repeatable"},
 			&cli.StringSliceFlag{Name: removeFlag, Usage: "`NAME` take a node out of the files, and rename its folder; repeatable"},
 			&cli.StringFlag{Name: "dir", Value: ".", Usage: "`DIR` where to write the folders and the CA"},
+			outputFlag(),
 		},
 		Action: p.action(initCluster),
 	}
@@ -105,8 +106,39 @@ func initCluster(c *invocation) error {
 	if len(plan.Added) > 0 {
 		c.warnOfPlan(plan)
 	}
-	clusterinit.PrintNextSteps(c.out, plan, proxy, updates)
-	return nil
+	var steps strings.Builder
+	clusterinit.PrintNextSteps(&steps, plan, proxy, updates)
+	return c.printInit(listChanges(files, updates, plan.Removed), steps.String())
+}
+
+// initResult is the JSON output of `cluster init`.
+type initResult struct {
+	Written    []string `json:"written,omitempty"`      // new and updated files
+	Renamed    []string `json:"renamed,omitempty"`      // the former folders of removed nodes
+	EditByHand []string `json:"edit_by_hand,omitempty"` // files that the command could not update
+}
+
+func listChanges(files []newFile, updates []clusterinit.Update, removed []clusterinit.Removal) (result initResult) {
+	for _, f := range files {
+		result.Written = append(result.Written, f.path)
+	}
+	for _, u := range updates {
+		if u.Content == nil {
+			result.EditByHand = append(result.EditByHand, u.Path)
+		} else {
+			result.Written = append(result.Written, u.Path)
+		}
+	}
+	for _, r := range removed {
+		result.Renamed = append(result.Renamed, r.From)
+	}
+	return result
+}
+
+// printInit prints the result of `cluster init`. With JSON output, the text for people goes to standard error.
+func (c *invocation) printInit(result initResult, text string) error {
+	c.advise(text)
+	return c.out.withChanged(len(result.Written)+len(result.Renamed) > 0).print(result, func() {})
 }
 
 // applyUpdate replaces a file atomically, unless the operator must edit it. It keeps mode and owner, and follows a link.
@@ -154,14 +186,15 @@ func (c *invocation) repeatInit(plan *clusterinit.Plan) error {
 		state = "The folders are already as requested"
 	}
 	outcome := "nothing was changed"
+	var result initResult
 	if proxy.IsNew {
 		if err := createFile(newFile{proxy.Path, proxy.Content}); err != nil {
 			return err
 		}
 		outcome = "wrote only " + clusterinit.HAProxyFile
+		result.Written = []string{proxy.Path}
 	}
-	_, err = fmt.Fprintf(c.out, "%s; %s.\n", state, outcome)
-	return err
+	return c.printInit(result, state+"; "+outcome+".\n")
 }
 
 // makeNodeFiles returns the files to write for each node that `cluster init` adds: its configuration, its certificate

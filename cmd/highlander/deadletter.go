@@ -132,7 +132,7 @@ func changeDeadLetters(op, done string) func(*invocation) error {
 		if err := c.nodeClient().post("/v1/dead-letter", command, &effect); err != nil {
 			return err
 		}
-		return c.out.printDone(struct {
+		return c.out.withChanged(effect.Letters > 0).printDone(struct {
 			api.LetterChange
 			api.Effect
 		}{command, effect}, done, humanize.Count(effect.Letters, "dead letter"), humanize.Count(effect.Samples, "sample"))

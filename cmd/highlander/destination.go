@@ -1,9 +1,7 @@
 package main
 
 import (
-	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -11,7 +9,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/highlander-io/highlander/api"
-	"github.com/highlander-io/highlander/api/apiclient"
 	"github.com/highlander-io/highlander/internal/humanize"
 )
 
@@ -53,8 +50,20 @@ func listDestinations(c *invocation) error {
 func changeDestination(op, done string) func(*invocation) error {
 	return func(c *invocation) error {
 		name := c.Args().First()
-		return c.sendChange("/v1/destination", api.DestinationChange{Op: op, Name: name}, done, name, humanize.Arguments(name))
+		return c.sendChange(api.DestinationChange{Op: op, Name: name}, done, name, humanize.Arguments(name))
 	}
+}
+
+// sendChange sends a command about a destination to the node, and prints done when it has succeeded.
+func (c *invocation) sendChange(command api.DestinationChange, done string, args ...any) error {
+	result := struct {
+		api.DestinationChange
+		api.ChangeResult
+	}{DestinationChange: command}
+	if err := c.nodeClient().post("/v1/destination", command, &result.ChangeResult); err != nil {
+		return err
+	}
+	return c.out.printDone(result, done, args...)
 }
 
 func skipBacklog(c *invocation) error {
@@ -68,7 +77,7 @@ func skipBacklog(c *invocation) error {
 	if err := c.confirm("The waiting samples of the series that have moved from %s will reach no destination.", name); err != nil {
 		return err
 	}
-	return c.sendChange("/v1/destination", api.DestinationChange{Op: api.OpSkipMoved, Name: name},
+	return c.sendChange(api.DestinationChange{Op: api.OpSkipMoved, Name: name},
 		"The moved series are dropped from the backlog of %s. `highlander gap list` shows what is missing.", name)
 }
 
@@ -108,11 +117,11 @@ func dropBacklog(op, done string) func(*invocation) error {
 func (c *invocation) sendDrop(command api.DestinationChange, done string) error {
 	result := struct {
 		api.DestinationChange
-		api.Effect
+		api.DestinationResult
 	}{DestinationChange: command}
-	err := c.nodeClient().post("/v1/destination", command, &result.Effect)
-	failed, wasSent := errors.AsType[*apiclient.Error](err)
-	if wasSent && failed.Status == http.StatusNotFound && command.Op == "forget" {
+	err := c.nodeClient().post("/v1/destination", command, &result.DestinationResult)
+	if isNotFound(err) && command.Op == "forget" {
+		result.Changed = new(false)
 		return c.out.printDone(result, "Nothing to forget: %s", err)
 	}
 	if err != nil {

@@ -19,6 +19,7 @@
 //	CLI-6  A command that drops samples says how many, and asks. Without a terminal it needs --yes.
 //	CLI-7  Without --wide no line of a table is wider than the terminal, or than 100 characters without one. Names are
 //	       shortened first; then the last columns, which are the least useful, are left out.
+//	CLI-8  The JSON of a command that changes something has the field changed, which is false if there was nothing to do.
 //
 // # Checks
 //

@@ -158,9 +158,9 @@ func acknowledgeGaps(c *invocation) error {
 		return err
 	}
 	if len(effect.Gaps) == 0 {
-		return c.out.printDone(effect, "No such gap is open.")
+		return c.out.withChanged(false).printDone(effect, "No such gap is open.")
 	}
-	return c.out.printDone(effect, "Acknowledged: %s.", humanize.Count(len(effect.Gaps), "gap"))
+	return c.out.withChanged(true).printDone(effect, "Acknowledged: %s.", humanize.Count(len(effect.Gaps), "gap"))
 }
 
 // acknowledgeFindings runs `gap acknowledge --findings`. Findings are the periods in which verify has found a storage
@@ -174,7 +174,7 @@ func acknowledgeFindings(c *invocation, selected api.GapChange) error {
 		return err
 	}
 	if len(effect.Findings) == 0 {
-		return c.out.printDone(effect, "No finding is open.")
+		return c.out.withChanged(false).printDone(effect, "No finding is open.")
 	}
-	return c.out.printDone(effect, "Acknowledged: %s. That time remains unverified.", humanize.Count(len(effect.Findings), "finding"))
+	return c.out.withChanged(true).printDone(effect, "Acknowledged: %s. That time remains unverified.", humanize.Count(len(effect.Findings), "finding"))
 }

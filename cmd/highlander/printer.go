@@ -3,6 +3,8 @@ package main
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"io"
 	"regexp"
@@ -19,8 +21,9 @@ type printer struct {
 	colours bool
 	columns int // width of the terminal; 0 without a terminal
 	now     func() time.Time
-	wide    bool // the flag --wide
-	json    bool // the flag --output json
+	wide    bool  // the flag --wide
+	json    bool  // the flag --output json
+	changed *bool // the field changed that print adds to a JSON object; nil for none
 }
 
 // print writes data as JSON with `--output json`. Otherwise it calls printText, which prints the data for people (CLI-5).
@@ -28,6 +31,16 @@ func (p *printer) print(data any, printText func()) error {
 	if !p.json {
 		printText()
 		return nil
+	}
+	if p.changed != nil {
+		fields, err := jsonv2.Marshal(data, json.DefaultOptionsV1(), jsontext.EscapeForHTML(false))
+		if err != nil {
+			return err
+		}
+		data = struct {
+			Changed bool           `json:"changed"`
+			Fields  jsontext.Value `json:",embed"`
+		}{*p.changed, fields}
 	}
 	var encoded bytes.Buffer
 	encoder := json.NewEncoder(&encoded)
@@ -38,6 +51,14 @@ func (p *printer) print(data any, printText func()) error {
 	}
 	_, err := io.WriteString(p, humanize.EscapeUnprintable(encoded.String()))
 	return err
+}
+
+// withChanged returns a printer that adds the field changed to the JSON object that it prints (CLI-8). It is for results
+// that do not include an api.ChangeResult.
+func (p *printer) withChanged(changed bool) *printer {
+	reporting := *p
+	reporting.changed = &changed
+	return &reporting
 }
 
 // printDone reports that a command has changed something: with a sentence for people, or with fields as JSON.

@@ -181,7 +181,7 @@ func describeProgress(d *api.DestinationStatus) string {
 // printReplayResult prints the result of a replay. It returns an error unless the storage has confirmed all samples
 // that relabelling did not drop.
 func (c *invocation) printReplayResult(name string, r *api.ReplayStatus) error {
-	err := c.out.printDone(r, "The replay to %s has ended: %s of %s delivered, %s in dead letters, dropped %s.", name,
+	err := c.out.withChanged(true).printDone(r, "The replay to %s has ended: %s of %s delivered, %s in dead letters, dropped %s.", name,
 		humanize.Number(r.Delivered), humanize.Count(r.Samples, "sample"), humanize.Number(r.DeadLetter), reasonsText(r.Dropped))
 	if missing := r.Samples - r.Delivered - r.Dropped["relabel"]; err == nil && missing > 0 {
 		return fmt.Errorf("the storage has not confirmed %s; `highlander status` shows what to do", humanize.Count(missing, "sample"))

@@ -32,7 +32,8 @@ func sourceCommand(p *program) *cli.Command {
 			{Name: "weight", ArgsUsage: "GROUP SOURCE N", Usage: "prefer the source with the highest weight; overrides the weight in requests",
 				Flags: adminFlags(tenant()), Action: p.action(changeSource("weight", "Source SOURCE of group GROUP has weight WEIGHT."))},
 			{Name: "forget", ArgsUsage: "GROUP SOURCE", Usage: "forget a source that is permanently gone, and its group if it was the last",
-				Flags:  adminFlags(tenant(), &cli.StringFlag{Name: "path", Usage: "`NAME` forget only this path of the source"}),
+				Flags: adminFlags(tenant(), &cli.StringFlag{Name: "path", Usage: "`NAME` forget only this path of the source"},
+					ignoreNotFoundFlag("there is no such group, source or path")),
 				Action: p.action(changeSource("forget", "Source SOURCE of group GROUP is forgotten."))},
 			{Name: "history", ArgsUsage: "GROUP", Usage: "the switchovers of a group, and why they happened",
 				Description: describeReasons(),
@@ -129,17 +130,22 @@ func changeSource(op, done string) func(*invocation) error {
 			source += " via " + command.Path
 		}
 		names := strings.NewReplacer("GROUP", command.Group, "SOURCE", source, "WEIGHT", fmt.Sprint(command.Weight))
-		var result api.SourceResult
-		if err := c.nodeClient().post("/v1/source", command, &result); err != nil {
+		result := struct {
+			api.SourceChange
+			api.SourceResult
+		}{SourceChange: command}
+		err := c.nodeClient().post("/v1/source", command, &result.SourceResult)
+		if c.Bool(ignoreNotFound) && isNotFound(err) {
+			result.Changed = new(false)
+			return c.out.printDone(result, "Nothing to forget: %s", err)
+		}
+		if err != nil {
 			return err
 		}
 		if result.Warning != "" {
 			fmt.Fprintf(c.errOut, "warning: %s\n", printable(c.withOwnFile(result.Warning)))
 		}
-		return c.out.printDone(struct {
-			api.SourceChange
-			api.SourceResult
-		}{command, result}, "%s", names.Replace(done))
+		return c.out.printDone(result, "%s", names.Replace(done))
 	}
 }
 

@@ -50,7 +50,7 @@ func tlsCommand(p *program) *cli.Command {
 			{Name: "ca", Usage: "create ca.crt and ca.key",
 				Description: "Copy ca.crt to every node (--cluster.tls.ca-file). Keep ca.key in a safe place: it signs new nodes. Use this CA for\n" +
 					"nothing else, because the cluster port trusts every certificate that it has signed.",
-				Flags: []cli.Flag{directory(), days(caDays), force()}, Action: p.action(makeCA)},
+				Flags: []cli.Flag{directory(), days(caDays), force(), outputFlag()}, Action: p.action(makeCA)},
 			{Name: "node", ArgsUsage: "NAME", Usage: "create NAME.crt and NAME.key, signed by ca.key",
 				Description: "Copy both files to the node (--cluster.tls.cert-file, --cluster.tls.key-file). Replacing them needs no restart.\n" +
 					"Nodes do not compare host names. --host is for clients that do, such as those of the web port. Without --host,\n" +
@@ -58,7 +58,7 @@ func tlsCommand(p *program) *cli.Command {
 				Flags: []cli.Flag{
 					directory(),
 					&cli.StringSliceFlag{Name: "host", Usage: "`HOST` a name or IP address of the node, besides NAME; repeatable"},
-					days(nodeDays), force(),
+					days(nodeDays), force(), outputFlag(),
 				},
 				Action: p.action(makeNodeCertificate)},
 		},
@@ -188,8 +188,8 @@ func renewFolder(c *invocation, folder, name string) error {
 			return err
 		}
 	}
-	_, err = fmt.Fprintf(c.out, "renewed the certificate in %s: copy that folder to the node\n", folder)
-	return err
+	c.advise(fmt.Sprintf("renewed the certificate in %s: copy that folder to the node\n", folder))
+	return nil
 }
 
 func nodeTemplate(name string, hosts ...string) *x509.Certificate {
@@ -236,8 +236,10 @@ func makeCertificate(c *invocation, name string, ca *tls.Certificate, template *
 	if err := writePrivateFile(file+".crt", certificate); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(c.out, "wrote %s.crt and %[1]s.key\n", file)
-	return err
+	result := struct {
+		Written []string `json:"written"`
+	}{[]string{file + ".crt", file + ".key"}}
+	return c.out.withChanged(true).print(result, func() { fmt.Fprintf(c.out, "wrote %s.crt and %[1]s.key\n", file) })
 }
 
 // issueCertificate returns a new certificate and its key, both in PEM. Without ca it is signed by its own key.

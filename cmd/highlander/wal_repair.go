@@ -55,7 +55,7 @@ func acknowledgeLoss(c *invocation) error {
 	if err != nil {
 		return err
 	}
-	return c.out.printDone(loss, "Acknowledged that samples are missing %s.", loss.Period())
+	return c.out.withChanged(true).printDone(loss, "Acknowledged that samples are missing %s.", loss.Period())
 }
 
 // repairWAL runs `wal repair`, which rebuilds the damaged data directory of a stopped node from all that can be read.
@@ -70,7 +70,7 @@ func repairWAL(c *invocation) error {
 	if err != nil {
 		return err
 	}
-	return c.out.print(result, func() { printRepair(c.out, &result) })
+	return c.out.withChanged(true).print(result, func() { printRepair(c.out, &result) })
 }
 
 // configOfRepair returns the node's configuration, as far as it is known from the flags and environment variables.

@@ -81,9 +81,7 @@ func (h *adminHandler) routes() *http.ServeMux {
 		return h.deps.Node.Leave(ctx)
 	})))
 	mux.HandleFunc("POST /v1/cluster/remove", commandHandler(h, withTimeout(Timeout, h.removeNode)))
-	mux.HandleFunc("POST /v1/cluster/transfer-leadership", commandHandler(h, withTimeout(Timeout, func(ctx context.Context, a api.ClusterChange) error {
-		return h.deps.Node.TransferLeadership(ctx, a.Node)
-	})))
+	mux.HandleFunc("POST /v1/cluster/transfer-leadership", commandHandler(h, h.transferLeadership))
 	mux.Handle("POST "+api.OKToStopPath, commandHandler(h, h.checkStop))
 	mux.Handle("POST /v1/source", h.forwardToLeader(commandHandler(h, h.changeSourceAndWarn)))
 	mux.HandleFunc("GET /v1/source/history", h.serveSourceHistory)
@@ -204,6 +202,14 @@ func (h *adminHandler) removeNode(ctx context.Context, a api.ClusterChange) erro
 	return h.deps.Node.Remove(ctx, a.Node, a.Force)
 }
 
+func (h *adminHandler) transferLeadership(ctx context.Context, a api.ClusterChange) (api.ChangeResult, error) {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	leader, known := h.deps.Node.Leader()
+	leadsAlready := known && a.Node != "" && (a.Node == leader.Name || a.Node == leader.UUID)
+	return api.ChangeResult{Changed: new(!leadsAlready)}, h.deps.Node.TransferLeadership(ctx, a.Node)
+}
+
 // changeSourceAndWarn carries out a command about a source. It warns of a pin to a silent source, which stops the group.
 func (h *adminHandler) changeSourceAndWarn(ctx context.Context, a api.SourceChange) (result api.SourceResult, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*Timeout)
@@ -214,7 +220,24 @@ func (h *adminHandler) changeSourceAndWarn(ctx context.Context, a api.SourceChan
 			result.Warning = problems.PinnedToSilent(group.ID, &s, h.deps.Now())
 		}
 	}
+	result.Changed = new(!isInEffect(&group, a))
 	return result, h.changeSource(ctx, a)
+}
+
+// isInEffect reports whether a group already is as a command would leave it.
+func isInEffect(g *fsm.Group, a api.SourceChange) bool {
+	switch a.Op {
+	case fsm.OpPin:
+		return g.Pinned == a.Source && g.Promoted == "" // a pin ends a promotion
+	case fsm.OpUnpin:
+		return g.Pinned == ""
+	case fsm.OpPromote:
+		return g.Promoted == a.Source
+	case fsm.OpWeight:
+		s := g.FindSource(a.Source)
+		return s != nil && s.AdminWeight != nil && *s.AdminWeight == a.Weight
+	}
+	return false
 }
 
 // changeSource commits an operator's command about a source. A standby that only the leader has seen so far is added to
@@ -307,20 +330,25 @@ func (h *adminHandler) findDestination(name string) (fsm.Destination, error) {
 // changeDestination pauses, resumes or forgets a destination, or skips its backlog. The effect counts the samples that
 // skip or forget has discarded. Pause, resume and forget return once delivery follows the change: after a pause, no
 // request is in flight.
-func (h *adminHandler) changeDestination(ctx context.Context, a api.DestinationChange) (effect api.Effect, err error) {
+func (h *adminHandler) changeDestination(ctx context.Context, a api.DestinationChange) (effect api.DestinationResult, err error) {
 	before, err := h.findDestination(a.Name)
 	if err != nil {
 		return effect, err
 	}
+	effect.Changed = new(true)
 	switch a.Op {
 	case "skip":
 		err := h.deps.Egress.Skip(ctx, a.Name, a.To)
 		after, _ := h.deps.State.Destination(a.Name)
-		return api.Effect{Samples: after.Dropped[egress.DroppedSkipped] - before.Dropped[egress.DroppedSkipped]}, err
+		effect.Samples = after.Dropped[egress.DroppedSkipped] - before.Dropped[egress.DroppedSkipped]
+		effect.Changed = new(effect.Samples > 0)
+		return effect, err
 	case api.OpSkipMoved:
 		return effect, h.deps.Egress.SkipMoved(ctx, a.Name)
 	case "pause":
+		effect.Changed = new(!before.Paused)
 	case "resume":
+		effect.Changed = new(before.Paused)
 		h.deps.Egress.EndPauses(a.Name)
 	case "forget":
 		if h.deps.Egress.Configured(a.Name) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/highlander-io/highlander/api"
@@ -47,14 +48,17 @@ func (h *adminHandler) changeReplay(ctx context.Context, a api.ReplayChange) (ap
 		}
 		err := h.deps.Commit(ctx, &fsm.ReplayOp{Op: fsm.OpCancel, Destination: a.Name, Time: h.deps.Now().UnixMilli()})
 		d, _ = h.deps.State.Destination(a.Name)
-		return api.ReplayEffect{ID: d.Replay.Index, Samples: d.Replay.Dropped[fsm.DroppedReplayCancelled]}, err
+		return api.ReplayEffect{Changed: new(true), ID: d.Replay.Index, Samples: d.Replay.Dropped[fsm.DroppedReplayCancelled]}, err
 	case api.ReplayOpGiveUp:
+		changed := d.Held().Samples > 0 || slices.ContainsFunc(api.NewGapList(h.deps.State.Gaps()).Gaps, func(g api.Gap) bool {
+			return g.Destination == a.Name && g.State == api.GapOpen && (g.Cause == fsm.DroppedTooOld || g.Cause == egress.DroppedOutOfOrder)
+		})
 		err := h.deps.Commit(ctx, &fsm.ReplayOp{Op: fsm.OpGiveUp, Destination: a.Name, Time: h.deps.Now().UnixMilli()})
 		if err == nil {
 			givenUp := []fsm.GapRecord{{Destination: a.Name, Cause: fsm.DroppedTooOld}, {Destination: a.Name, Cause: egress.DroppedOutOfOrder}}
 			err = h.deps.Commit(ctx, &fsm.GapOp{Op: fsm.OpAcknowledge, Gaps: givenUp, Time: h.deps.Now().UnixMilli()})
 		}
-		return api.ReplayEffect{Samples: d.Held().Samples}, err
+		return api.ReplayEffect{Changed: &changed, Samples: d.Held().Samples}, err
 	}
 	return api.ReplayEffect{}, fmt.Errorf("%w: op %q: expected plan, start, cancel or give_up", api.ErrBadInput, a.Op)
 }
@@ -83,6 +87,7 @@ func (h *adminHandler) startReplay(ctx context.Context, a api.ReplayChange) (api
 		return api.ReplayEffect{}, err
 	}
 	d, _ := h.deps.State.Destination(a.Name)
+	effect.Changed = new(true)
 	effect.ID, effect.Samples, effect.Bytes = d.Replay.Index, d.Replay.Total.Samples, d.Replay.Total.Bytes
 	return effect, nil
 }
