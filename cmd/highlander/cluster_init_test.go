@@ -150,10 +150,10 @@ func TestLimitsOfNodesAndDestinationsAreChecked(t *testing.T) {
 	p.check(t, "config check h.yml", exitFailed, "at most 9 nodes, got 10", "at most 256 destinations, got 257")
 }
 
-// If a server wrote to one node only, the loss of that node would stop it.
-func TestClusterInitPrintsAnEntryForEachNode(t *testing.T) {
+func TestClusterInitPrintsOnlyTheEntryForHAProxy(t *testing.T) {
 	t.Chdir(t.TempDir())
-	const path = ":6745/api/v1/write?highlander_group=prod&highlander_source=a&highlander_path="
-	line := "cluster init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --remote-write.url http://lts/w"
-	newTestProgram().check(t, line, exitDone, "10.0.0.1"+path+"n1", "10.0.0.2"+path+"n2", "10.0.0.3"+path+"n3")
+	p := newTestProgram()
+	p.check(t, "cluster init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --remote-write.url http://lts/w", exitDone,
+		"- url: http://127.0.0.1:6747/api/v1/write?", "docs/clusters.md#one-remote_write-entry-for-each-node")
+	expect.Equal(t, "entries", strings.Count(p.out.String(), "- url:"), 1)
 }

@@ -24,8 +24,7 @@ func TestClusterInitWithAWitness(t *testing.T) {
 	t.Chdir(t.TempDir())
 	p := newTestProgram()
 	p.check(t, withWitness, exitDone, "a is a witness. It never delivers, so it needs no credentials",
-		"scp -r a 10.0.0.1:", "highlander_path=b", "highlander_path=c")
-	expect.Equal(t, "a path to the witness", strings.Contains(p.out.String(), "highlander_path=a"), false)
+		"scp -r a 10.0.0.1:")
 	a, b := configOfNode(t, "a"), configOfNode(t, "b")
 	expect.Equal(t, "witnesses", [2]bool{a.Node.Witness, b.Node.Witness}, [2]bool{true, false})
 	expect.Equal(t, "hash", a.Hash(), b.Hash())
@@ -51,10 +50,9 @@ func TestAddedNodesGetTheirOwnRole(t *testing.T) {
 		"name: lts\n    url", "name: lts\n    basic_auth: {username: u, password_file: /lts.password}\n    url",
 	).Replace(readTree(t)["b/highlander.yml"]))
 
-	p.check(t, "cluster init d=10.0.0.4 e=10.0.0.5 --witness d", exitDone, "Copy them from b", "highlander_path=e")
+	p.check(t, "cluster init d=10.0.0.4 e=10.0.0.5 --witness d", exitDone, "Copy them from b", "have paths")
 	proxy := readTree(t)["haproxy.cfg"]
 	expect.Equal(t, "lines", [2]int{strings.Count(proxy, "server d "), strings.Count(proxy, "server e ")}, [2]int{1, 3})
-	expect.Equal(t, "a path to the witness", strings.Contains(p.out.String(), "highlander_path=d"), false)
 	d, e := configOfNode(t, "d"), configOfNode(t, "e")
 	expect.Equal(t, "witnesses", [2]bool{d.Node.Witness, e.Node.Witness}, [2]bool{true, false})
 	expect.Equal(t, "limits", [2]config.Bytes{d.Storage.MaxBytes, e.Storage.MaxBytes}, [2]config.Bytes{0, 500 << 30})

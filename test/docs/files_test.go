@@ -91,7 +91,7 @@ func TestConfigurationFilesOnPagesAreValid(t *testing.T) {
 			}
 		}
 	}
-	if checked["highlander"] < 8 || checked["prometheus"] < 4 || checked["web"] != 2 {
+	if checked["highlander"] < 8 || checked["prometheus"] < 4 || checked["web"] != 3 {
 		t.Errorf("checked %v files, want more: are they found?", checked)
 	}
 }

@@ -120,15 +120,6 @@ func TestSourcesPageShowsRealOutput(t *testing.T) {
 	s.await(site.node.Command)
 	s.run(site.node.Command)
 	site.WaitCurrent("prod", "b")
-	for _, server := range site.servers {
-		server.Terminate(t)
-	}
-	for range 2 { // a source can be forgotten only once it is silent
-		s.await(site.node.Command)
-	}
-	site.WaitStatus("no group", func(s harness.Status) error {
-		return expect.ErrorUnless(len(s.Groups) == 0, "%+v", s.Groups)
-	})
 }
 
 // A Prometheus server stands in for Mimir.

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -81,14 +80,14 @@ func TestHAProxyLeavesFrozenLeader(t *testing.T) {
 	t.Logf("writes are accepted again after %s", time.Since(began).Round(100*time.Millisecond))
 }
 
-// The file of `cluster init` works for five nodes with TLS and a password, after the edit in docs/clusters.md.
+// The file of `cluster init` works for five nodes with TLS and a password, once its TLS line is enabled.
 func TestHAProxyWithTLSAndPassword(t *testing.T) {
 	t.Parallel()
 	dir, lts := t.TempDir(), harness.NewStorage(t, "lts", &history.Log{})
 	arguments := []string{"cluster", "init", "--dir", dir, "--remote-write.url", lts.URL()}
 	const nodes = 5
 	for i := 1; i <= nodes; i++ {
-		arguments = append(arguments, fmt.Sprintf("n%d=127.27.1.%[1]d", i)) // on these addresses the default ports are free
+		arguments = append(arguments, fmt.Sprintf("n%d=127.27.2.%[1]d", i)) // on these addresses the default ports are free
 	}
 	harness.MustRun(t, arguments...)
 	web := t.TempDir()
@@ -103,7 +102,7 @@ func TestHAProxyWithTLSAndPassword(t *testing.T) {
 			"--web.config.file", webFile, "--storage.max-bytes", "64MiB")
 	}
 
-	line := strings.TrimSpace(blockAfterMark(t, "docs/clusters.md", "haproxy-tls"))
+	const line = "default-server ssl"
 	config := replaceTexts(t, string(expect.Value(os.ReadFile(filepath.Join(dir, "haproxy.cfg")))),
 		"#"+line, line, "/etc/highlander-haproxy/web-ca.crt", filepath.Join(web, "ca.crt"),
 		"127.0.0.1:6747", `"${HIGHLANDER_BIND}"`, "127.0.0.1:6748", `"${HAPROXY_STATS}"`)

@@ -17,9 +17,8 @@ func TestClusterFromInit(t *testing.T) {
 	log, dir := &history.Log{}, t.TempDir()
 	lts := harness.NewStorage(t, "lts", log)
 	// The addresses are this test's own, so the default ports are free.
-	said := initAndStart(t, dir, 3, "n1=127.27.0.1", "n2=127.27.0.2", "n3=127.27.0.3", "--remote-write.url", lts.URL())
-	url := regexp.MustCompile(`http://127\.27\S+/api/v1/write`).FindString(said) // the first path
-	source := &harness.Source{T: t, Group: "g", Name: "a", URLs: []string{url}, Log: log}
+	initAndStart(t, dir, 3, "n1=127.27.0.1", "n2=127.27.0.2", "n3=127.27.0.3", "--remote-write.url", lts.URL())
+	source := &harness.Source{T: t, Group: "g", Name: "a", URLs: []string{"http://127.27.0.1:6745/api/v1/write"}, Log: log}
 	source.Burst(5)
 	lts.WaitTaken(5 * 20)
 	initAndStart(t, dir, 4, "n4=127.27.0.4")
@@ -40,10 +39,8 @@ func TestSingleNodeFromInitRunsAndGrows(t *testing.T) {
 	lts.WaitTaken(5 * 20)
 }
 
-func initAndStart(t *testing.T, dir string, nodes int, arguments ...string) (said string) {
-	said = runInit(t, dir, arguments...)
-	awaitHealthyVoters(t, said, nodes)
-	return said
+func initAndStart(t *testing.T, dir string, nodes int, arguments ...string) {
+	awaitHealthyVoters(t, runInit(t, dir, arguments...), nodes)
 }
 
 // runInit runs `cluster init`, and starts the nodes as it says.

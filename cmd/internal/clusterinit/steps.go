@@ -25,7 +25,7 @@ type nextSteps struct {
 }
 
 // PrintNextSteps lists the files that `cluster init` has written, and explains how to start the new nodes. For a new
-// cluster it then shows two ways to connect Prometheus, and for an existing cluster what must be updated.
+// cluster it then shows how to connect Prometheus, and for an existing cluster what must be updated.
 func PrintNextSteps(out io.Writer, plan *Plan, proxy HAProxy, updates []Update) {
 	s := nextSteps{out: out, plan: plan, proxy: proxy}
 	s.nodes = plan.arrivals()
@@ -59,8 +59,11 @@ func PrintNextSteps(out io.Writer, plan *Plan, proxy HAProxy, updates []Update) 
 		return
 	}
 	s.printHAProxy()
-	s.printPaths()
+	fmt.Fprintf(s.out, "\nTo connect Prometheus without HAProxy, see %s\n", pathsPage)
 }
+
+// pathsPage explains the alternative to HAProxy: a remote_write entry for each node.
+const pathsPage = "docs/clusters.md#one-remote_write-entry-for-each-node"
 
 // isLocal reports whether the whole cluster runs on this machine. Either all nodes have loopback addresses or none has.
 func (s nextSteps) isLocal() bool { return s.nodes[0].isLocal() }
@@ -126,25 +129,7 @@ func (s nextSteps) printHAProxy() {
 			"  sudo install -D -m 644 -t %s %[1]s && sudo systemctl enable --now highlander-haproxy\n", HAProxyFile, haproxyDir)
 	}
 	fmt.Fprintf(s.out, "\nAdd this to each server's configuration; the second server of a pair has highlander_source=b:\n"+
-		"  remote_write:\n    - url: %s\n", writeURL(s.proxy.listen, "prod", "a"))
-}
-
-// printPaths prints the alternative to HAProxy: a remote_write entry for each node. highlander_path tells the entries
-// of one server apart, so a single node needs none.
-func (s nextSteps) printPaths() {
-	target := "node"
-	if len(s.witnesses) > 0 {
-		target = "full node"
-	}
-	fmt.Fprintf(s.out, "\nOr, without HAProxy, let each server write to every %s. See docs/clusters.md for the cost.\n"+
-		"  remote_write:\n", target)
-	for _, n := range s.full {
-		path := "&highlander_path=" + n.Name
-		if len(s.plan.Added) == 1 {
-			path = ""
-		}
-		fmt.Fprintf(s.out, "    - url: %s%s\n", writeURL(n.web, "prod", "a"), path)
-	}
+		"  remote_write:\n    - url: http://%s/api/v1/write?highlander_group=prod&highlander_source=a\n", s.proxy.listen)
 }
 
 // printUpdates lists the existing files that were changed, and explains the edits that are left to the operator.
@@ -209,16 +194,7 @@ func (s nextSteps) printMovedServers() {
 func (s nextSteps) printChanges() {
 	fmt.Fprintf(s.out, "\nThen install each other node's %s, and %s on each machine that runs HAProxy. Reload them:\n"+
 		"  sudo highlander config reload\n  sudo systemctl reload highlander-haproxy\n", NodeFile, HAProxyFile)
-	if len(s.full) == 0 {
-		return
+	if len(s.full) > 0 {
+		fmt.Fprintf(s.out, "\nIf your servers have paths instead of HAProxy, update them: %s\n", pathsPage)
 	}
-	fmt.Fprintln(s.out, "\nIf your servers have paths, each needs this one, with its own group, source and write_relabel_configs:")
-	for _, n := range s.full {
-		fmt.Fprintf(s.out, "    - url: %s&highlander_path=%s\n", writeURL(n.web, "GROUP", "SOURCE"), n.Name)
-	}
-}
-
-// writeURL returns the remote_write URL for one Prometheus server (source) of an HA pair (group).
-func writeURL(address, group, source string) string {
-	return fmt.Sprintf("http://%s/api/v1/write?highlander_group=%s&highlander_source=%s", address, group, source)
 }
