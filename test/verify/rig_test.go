@@ -230,9 +230,15 @@ func (r *rig) waitCount(selector string, want int) {
 	r.waitStored(selector, func(times []float64) bool { return len(times) == want })
 }
 
-// run runs verify or refill with the node.
+// run runs verify or refill with the node. --query-url or --since in args replaces the rig's value.
 func (r *rig) run(command string, args ...string) harness.Result {
-	return r.Nodes[0].Command(slices.Concat([]string{command}, r.flags(), args)...)
+	words := []string{command}
+	for flag := range slices.Chunk(r.flags(), 2) {
+		if flag[0] == "--prometheus" || !slices.Contains(args, flag[0]) {
+			words = append(words, flag...)
+		}
+	}
+	return r.Nodes[0].Command(append(words, args...)...)
 }
 
 func (r *rig) flags() []string {
