@@ -75,13 +75,42 @@ func (c DropCounts) Update(destinations []fsm.Destination, now time.Time) DropCo
 }
 
 // describeDrops returns a partly filled problem about the samples that were recently dropped for a reason. It returns
-// false if there are none.
+// false if there are none, or if they have been restored.
 func (l *Observation) describeDrops(destination, reason string) (api.Problem, bool) {
 	count := l.Drops[dropID{destination, reason}]
 	age := max(l.Now.Sub(count.last), time.Second)
 	detail := fmt.Sprintf("At least %s, the last one %s ago.", humanize.Count(count.samples, "sample"), humanize.Duration(age))
 	return api.Problem{Subject: destination, Since: count.since, Detail: detail + l.quoteStorage(destination, reason)},
-		age < dropMemory(reason)
+		age < dropMemory(reason) && !l.isRestored(destination, reason)
+}
+
+// isRestored reports whether recently lost samples were listed as gaps, and these gaps are closed. Some may be
+// acknowledged instead, such as the gap of a group that the destination filters out. A gap records when it last grew, so
+// one of them must be as recent as the last drop. Otherwise samples were lost outside any gap.
+func (l *Observation) isRestored(destination, reason string) bool {
+	const slack = time.Minute // between a drop, its gap, and this node's look at the counters
+	since, causes := l.Drops[dropID{destination, reason}].since, []string{reason}
+	switch reason {
+	case egress.DroppedFull:
+	case unheld: // the gaps date from when the samples were refused, and their hold began
+		since = since.Add(-fsm.HoldFor)
+		causes = []string{egress.DroppedTooOld, egress.DroppedOutOfOrder}
+	default:
+		return false
+	}
+	coversLast, isAnyClosed := false, false
+	for i := range l.Gaps.Gaps {
+		g := &l.Gaps.Gaps[i]
+		if g.Destination != destination || !slices.Contains(causes, g.Cause) || since.Sub(g.FoundAt) > slack {
+			continue
+		}
+		if g.State == api.GapOpen {
+			return false
+		}
+		isAnyClosed = isAnyClosed || g.State == api.GapClosed
+		coversLast = coversLast || l.Drops[dropID{destination, g.Cause}].last.Sub(g.FoundAt).Abs() <= slack
+	}
+	return coversLast && isAnyClosed
 }
 
 // quoteStorage returns a sentence that quotes the storage's last response that caused drops with this reason, or an
