@@ -157,7 +157,7 @@ func (c *Checker) HasOldLabels() bool {
 	return false
 }
 
-// Verify compares the storage with the servers. It returns an error if there is nothing to compare.
+// Verify compares the storage with the servers. It returns an error if no group has anything to compare.
 func (c *Checker) Verify(ctx context.Context, scope Scope) (*Report, error) {
 	return c.verify(ctx, scope, c.options.Selectors)
 }
@@ -184,6 +184,7 @@ func (c *Checker) verify(ctx context.Context, scope Scope, selectors [][]*labels
 		report.Ignored = append(report.Ignored, fetch.SelectorOf(selector))
 	}
 	meter := newMeter(scope, int64(len(c.groups))*scope.Period.Length())
+	var empty []error
 	for _, g := range c.groups {
 		reading := c.newWalk(g, scope, len(selectors) == 0)
 		t := newTally(g, reading, len(selectors) == 0 || len(c.options.Selectors) == 0)
@@ -199,21 +200,30 @@ func (c *Checker) verify(ctx context.Context, scope Scope, selectors [][]*labels
 			t.checked.IsEverySeries = false
 			return w.checkOverview(ctx, t.use)
 		})
-		if err == nil {
-			err = c.explainEmpty(g, t)
-		}
 		if err != nil {
 			return nil, err
+		}
+		if skipped := c.explainEmpty(g, t); skipped != nil {
+			report.NotCompared = append(report.NotCompared, *skipped)
+			empty = append(empty, fmt.Errorf("%w: %s", ErrNothing, skipped.Reason))
+			if skipped.IsUnstored && c.options.NeedsAllServers {
+				return nil, errors.Join(empty...)
+			}
+			continue
 		}
 		ofGroup := t.report(scope, c.judges[g].StoredInstead())
 		ofGroup.locateWaiting(scope.Buffers)
 		report.Groups = append(report.Groups, ofGroup)
 	}
+	if len(report.Groups) == 0 {
+		return nil, errors.Join(empty...)
+	}
 	report.Result = report.judge()
 	return report, nil
 }
 
-var errNothing = errors.New("nothing to compare")
+// ErrNothing means that no group had anything to compare.
+var ErrNothing = errors.New("nothing to compare")
 
 // DescribeFailure says which server or step has failed, and how. It does not quote the error, which may
 // contain a secret.
@@ -221,7 +231,10 @@ func DescribeFailure(step string, err error) string {
 	if failure, isOfEndpoint := errors.AsType[*fetch.Failure](err); isOfEndpoint {
 		return failure.Summary + " while " + step
 	}
-	if errors.Is(err, errNothing) {
+	if partial, isPartial := errors.AsType[replicas.PartialError](err); isPartial {
+		return partial.Error()
+	}
+	if errors.Is(err, ErrNothing) {
 		return "the servers or the storage had nothing to compare"
 	}
 	if _, isOfNode := errors.AsType[*apiclient.Error](err); isOfNode {
@@ -230,23 +243,35 @@ func DescribeFailure(step string, err error) string {
 	return "it stopped while " + step
 }
 
-// explainEmpty returns an error if the servers or the storage had nothing to compare. A storage without any series of
-// the group usually means a wrong URL, tenant or label, so the error says what to check, instead of reporting every
-// sample as missing.
-func (c *Checker) explainEmpty(g *replicas.Group, t *tally) error {
+// explainEmpty says why a group was not compared, or returns nil if it was.
+func (c *Checker) explainEmpty(g *replicas.Group, t *tally) *SkippedGroup {
+	skipped := &SkippedGroup{Tenant: g.Tenant, Name: g.Name, Servers: g.ServerNames(), group: g}
+	server := g.Servers[0].Name()
+	hasSamples := t.checked.UpSamples+t.checked.OtherSamples > 0
 	switch {
-	case t.checked.UpSamples+t.checked.OtherSamples == 0 && len(t.periods[compare.Merged]) > 0:
+	case hasSamples && (g.IsInStorage || t.isInStorage):
 		return nil
-	case t.checked.UpSamples+t.checked.OtherSamples == 0 && len(c.options.Selectors) > 0:
-		return fmt.Errorf("%w: in this period, no series that %s sends matches --match", errNothing, g.Servers[0].Name())
-	case t.checked.UpSamples+t.checked.OtherSamples == 0:
-		return fmt.Errorf("%w: %s has no samples of this period that its rules would send; check --since, "+
-			"--until and the server's retention", errNothing, g.Servers[0].Name())
-	case g.IsInStorage || t.isInStorage:
+	case hasSamples && t.isAllWaiting(): // the first samples are still in the backlog
 		return nil
-	case t.isAllWaiting(): // the first samples are still in the backlog
+	case hasSamples:
+		skipped.Reason = c.explainUnstored(g, t)
+		skipped.IsUnstored = true
+	case len(t.periods[compare.Merged]) > 0:
 		return nil
+	case len(c.options.Selectors) > 0:
+		skipped.Reason = fmt.Sprintf("in this period, no series that %s sends matches --match", server)
+	case slices.Contains(t.hasScraped, true):
+		skipped.Reason = fmt.Sprintf("relabelling rules or ignored selectors drop all samples that %s has of this period", server)
+	default:
+		skipped.Reason = server + " has no samples of this period that its rules would send; check --since, --until and " +
+			"the server's retention"
 	}
+	return skipped
+}
+
+// explainUnstored describes a storage without any series of a group. That usually means a wrong URL, tenant or label, so
+// it says what to check, instead of reporting every sample as missing.
+func (c *Checker) explainUnstored(g *replicas.Group, t *tally) string {
 	tenant, advice := "without a tenant", "check --query-url and --tenant"
 	if g.QueryTenant.Name != "" {
 		tenant = "for the tenant " + humanize.Name(g.QueryTenant.Name)
@@ -258,8 +283,8 @@ func (c *Checker) explainEmpty(g *replicas.Group, t *tally) error {
 		advice = fmt.Sprintf("it has %s instead. If a label is removed on the way, name it with --replica-label; if a node "+
 			"relabels, name the node with --storage.path", instead)
 	}
-	return fmt.Errorf("%w: queried %s, %s has none of the series of %s, such as %s, either in this period "+
-		"or now; %s", errNothing, tenant, g.Storage.Name(), g.Servers[0].Name(), t.example, advice)
+	return fmt.Sprintf("queried %s, %s has none of the series of %s, such as %s, either in this period "+
+		"or now; %s", tenant, g.Storage.Name(), g.Servers[0].Name(), t.example, advice)
 }
 
 // meter converts finished periods into a fraction of the total work.

@@ -53,7 +53,10 @@ func (c *Checker) FindLossStart(p compare.Period, gapsOf func(tenant, group stri
 // timestamps that delayed series have lost in it.
 func (c *Checker) Plan(report *Report, scope compare.Period, gapsOf func(tenant, group string) []compare.Period) []*Plan {
 	var plans []*Plan
-	for i, g := range c.groups {
+	isSkipped := func(g *replicas.Group) bool {
+		return slices.ContainsFunc(report.NotCompared, func(skipped SkippedGroup) bool { return skipped.group == g })
+	}
+	for i, g := range slices.DeleteFunc(slices.Clone(c.groups), isSkipped) {
 		r := report.Groups[i]
 		plan := &Plan{
 			Tenant: g.Tenant, Group: g.Name, Servers: c.CountServers(g.ID()), IsPartlyRead: g.IsPartlyRead,
@@ -102,9 +105,12 @@ func SpanOf(plans []*Plan) compare.Period {
 
 // Closed returns the periods of the plan that the storage now has, so that gaps in them can be closed. after is a
 // report made after Refill. A period counts only if a server has scraped in it, the refill has left nothing unsent, and
-// after shows nothing missing. The periods stay at least distance away from anything that is still missing, because the
-// cluster would drop a shorter remainder from its list of gaps.
+// after has compared the group and shows nothing missing. The periods stay at least distance away from anything that is
+// still missing, because the cluster would drop a shorter remainder from its list of gaps.
 func (p *Plan) Closed(after *Report, distance int64) []compare.Period {
+	if after.Skips(fsm.GroupID{Tenant: p.Tenant, Name: p.Group}) {
+		return nil
+	}
 	var missing []compare.Period
 	for _, part := range slices.Concat(p.unsent, after.missingPeriods(p.Tenant, p.Group)) {
 		missing = append(missing, part.Widen(distance))

@@ -16,7 +16,7 @@ const (
 	Complete = fsm.VerifyComplete
 	Findings = fsm.VerifyFindings // the storage has missing or wrong data
 	Waiting  = fsm.VerifyWaiting  // everything that is missing is still in transit
-	Failed   = fsm.VerifyFailed   // the comparison could not be made, or lacks a server and has found nothing
+	Failed   = fsm.VerifyFailed   // the comparison could not be made, or lacks a server or a group and has found nothing
 )
 
 // Report is the outcome of Verify.
@@ -26,14 +26,33 @@ type Report struct {
 	To      time.Time      `json:"to"`
 	Storage string         `json:"storage"`
 	Groups  []*GroupReport `json:"groups"`
+	// NotCompared has the groups with nothing to compare. They are not in Groups.
+	NotCompared []SkippedGroup `json:"not_compared,omitempty"`
 	// Ignored has the selectors of the series that were neither checked nor sent.
 	Ignored []string `json:"ignored,omitempty"`
 	// Unread is set if the run is partial. The result is then never Complete.
 	Unread replicas.Unread `json:"unread,omitzero"`
 }
 
+// SkippedGroup is a group with nothing to compare.
+type SkippedGroup struct {
+	Tenant  string   `json:"tenant"`
+	Name    string   `json:"name"`
+	Servers []string `json:"servers"`
+	Reason  string   `json:"reason"`
+	// IsUnstored is set if the servers have samples to send, and the storage has no series of the group. The report is
+	// then never Complete.
+	IsUnstored bool `json:"unstored,omitempty"`
+
+	group *replicas.Group
+}
+
+// ID returns the group as the cluster knows it.
+func (g SkippedGroup) ID() fsm.GroupID { return fsm.GroupID{Tenant: g.Tenant, Name: g.Name} }
+
 // GroupReport is the part of a Report about one group of servers.
 type GroupReport struct {
+	Result  string   `json:"result"`
 	Tenant  string   `json:"tenant"`
 	Name    string   `json:"name"`
 	Servers []string `json:"servers"`
@@ -54,6 +73,8 @@ type GroupReport struct {
 	ConvertedHistograms []string `json:"converted_histograms,omitempty"`
 	// MergingLabels are the replica labels that cause the findings of the kind Merged.
 	MergingLabels []string `json:"merging_labels,omitempty"`
+	// IsPartlyRead is set if a server that was not read may belong to the group.
+	IsPartlyRead bool `json:"-"`
 
 	missing []compare.Period
 	seen    proof.Group
@@ -90,21 +111,42 @@ type Finding struct {
 
 func timeOf(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 
-// judge returns the overall result: Complete without faults, Waiting if all faults are samples in transit, and
-// otherwise Findings. A partial run without faults has Failed.
-func (r *Report) judge() string {
-	result := Complete
-	if !r.Unread.IsZero() {
-		result = Failed
+// judge returns Complete without faults, Waiting if all faults are samples in transit, and otherwise Findings. A partial
+// comparison without faults has Failed.
+func judge(faults []Finding, isPartial bool) string {
+	switch {
+	case slices.ContainsFunc(faults, func(f Finding) bool { return ResultOf(f.Kind) == Findings }):
+		return Findings
+	case len(faults) > 0:
+		return Waiting
+	case isPartial:
+		return Failed
 	}
+	return Complete
+}
+
+// judge returns the result for all groups.
+func (r *Report) judge() string {
+	var faults []Finding
 	for _, g := range r.Groups {
-		for _, f := range g.Findings {
-			if result = ResultOf(f.Kind); result == Findings {
-				return result
-			}
+		faults = append(faults, g.Findings...)
+	}
+	return judge(faults, !r.Unread.IsZero() || len(r.Unstored()) > 0)
+}
+
+// Unstored returns the names of the groups of which the storage has nothing, although it should.
+func (r *Report) Unstored() (names []string) {
+	for _, g := range r.NotCompared {
+		if g.IsUnstored {
+			names = append(names, g.Name)
 		}
 	}
-	return result
+	return names
+}
+
+// Skips reports whether a group, or one of its sites, had nothing to compare.
+func (r *Report) Skips(id fsm.GroupID) bool {
+	return slices.ContainsFunc(r.NotCompared, func(g SkippedGroup) bool { return g.ID() == id })
 }
 
 // ID returns the group as the cluster knows it. Several sites may share it.
@@ -202,6 +244,10 @@ func (r *Report) Record(run *proof.Run) {
 		!r.HasDifference(compare.DroppedByMode)
 	for _, g := range r.Groups {
 		run.ByGroup = append(run.ByGroup, g.seen)
+	}
+	run.LacksGroups = run.LacksGroups || len(r.NotCompared) > 0
+	if unstored := r.Unstored(); len(unstored) > 0 {
+		run.MarkUnstored(unstored[0])
 	}
 	if !r.Unread.IsZero() {
 		run.MarkPartial(r.Unread.Summary())

@@ -214,7 +214,7 @@ func (t *tally) report(scope Scope, storedInstead string) *GroupReport {
 		Tenant: g.Tenant, Name: g.Name, Checked: t.checked, Findings: []Finding{}, Differences: []Finding{},
 		AddedLabels: g.AddedLabels(), DifferingLabels: g.Differing, ConvertedHistograms: g.ConvertedHistograms(),
 		MissingEstimate: t.estimateMissing(), StoredInstead: storedInstead, seen: t.seen(scope),
-		MergingLabels: g.MergingLabels(),
+		MergingLabels: g.MergingLabels(), Servers: g.ServerNames(), IsPartlyRead: g.IsPartlyRead,
 	}
 	r.Checked.Targets, r.Checked.Instances = len(t.targets), len(t.instances)
 	if t.scraped.To > 0 {
@@ -222,7 +222,6 @@ func (t *tally) report(scope Scope, storedInstead string) *GroupReport {
 	}
 	r.Checked.Metrics = len(t.metrics)
 	for i, s := range g.Servers {
-		r.Servers = append(r.Servers, s.Name())
 		if !t.hasScraped[i] {
 			r.EmptyServers = append(r.EmptyServers, s.Name())
 		}
@@ -243,6 +242,7 @@ func (t *tally) report(scope Scope, storedInstead string) *GroupReport {
 	byTime := func(a, b Finding) int { return cmp.Or(a.From.Compare(b.From), cmp.Compare(a.Kind, b.Kind)) }
 	slices.SortFunc(r.Findings, byTime)
 	slices.SortFunc(r.Differences, byTime)
+	r.Result = judge(r.Findings, g.IsPartlyRead)
 	return r
 }
 

@@ -153,6 +153,17 @@ func GroupIn(doc *api.Document, tenant, group string) *api.GroupStatus {
 	return &api.GroupStatus{}
 }
 
+// DescribeGroup converts the status of a group for package replicas.
+func DescribeGroup(g *api.GroupStatus, now time.Time) replicas.KnownGroup {
+	known := replicas.KnownGroup{Sending: g.SendingSources(now), HasHadReplicas: g.Standby.Requests > 0 || g.Epoch > 1}
+	for i := range g.Sources {
+		if source := &g.Sources[i]; source.IsSilent(now) {
+			known.Silent = append(known.Silent, source.Name)
+		}
+	}
+	return known
+}
+
 // DestinationIn returns the status of a destination. It is empty if the cluster does not know the destination.
 func DestinationIn(doc *api.Document, name string) *api.DestinationStatus {
 	for i := range doc.Destinations {

@@ -10,7 +10,7 @@
 //
 //   - key: the hash under which a proof stores a group; 0 means several groups.
 //   - selection: the series and servers that a run checks. With IsSample, some series of each metric stood for all.
-//   - narrowed: a run whose flags exclude series or servers.
+//   - narrowed: a run whose flags exclude groups, series or servers.
 //   - unmended: a finding that is not resolved yet.
 //   - resolved: a later run would have detected the finding, and saw nothing.
 //   - acknowledged: an operator has accepted the finding. It raises no problem, but its time is not verified.
@@ -25,7 +25,8 @@
 //
 // # Invariants
 //
-//	PRF-1  The verified period was compared by runs that no flag has narrowed, and a server of each group scraped in it.
+//	PRF-1  The verified period was compared by runs that no flag has narrowed, and a server of each compared group scraped
+//	       in it. A group with nothing to compare is not counted.
 //	PRF-2  It contains no finding, acknowledged or not, and no gap of a compared group that is not closed.
 //	PRF-3  Only a run that would have detected a finding can resolve it. An acknowledged finding raises no problem,
 //	       and does not hide new findings in time that a merge has added to it.

@@ -112,11 +112,11 @@ func (p *Proof) resolveFindings(r *Run) (hasResolved bool) {
 }
 
 // resolvedPartsOf returns the parts of f that the run has resolved: it would have detected f there, and found nothing.
-// A run cannot resolve time that no server retains any more, or anything if it did not read all servers. The comparison
-// after a refill (OnlyResolves) may cover a single group, so it cannot resolve a finding of several groups.
+// A run cannot resolve time that no server retains any more, or anything if it did not read all servers. A finding of
+// several groups needs a run of all groups, which the comparison after a refill (OnlyResolves) may not be.
 func (r *Run) resolvedPartsOf(f fsm.ProofFinding) periods {
 	groups := slices.DeleteFunc(slices.Clone(r.ByGroup), func(g Group) bool { return !mayBeSame(keyOf(g.ID), f.Group) })
-	if r.Selection.LacksServers || len(groups) == 0 || f.Group == 0 && r.OnlyResolves {
+	if r.Selection.LacksServers || len(groups) == 0 || f.Group == 0 && (r.OnlyResolves || r.LacksGroups) {
 		return nil
 	}
 	resolved := periods{f.Period}.within(r.Period)

@@ -118,6 +118,9 @@ func delayed(_ *proof.Run, g *proof.Group)       { g.SettledTo -= hour }
 func refills(r *proof.Run, _ *proof.Group)       { r.OnlyResolves = true }
 func ignores(r *proof.Run, _ *proof.Group)       { r.Selection.Ignore = []string{"a"} }
 
+func lacksGroups(r *proof.Run, _ *proof.Group) { r.LacksGroups = true }
+func lacksLab(r *proof.Run, _ *proof.Group)    { r.MarkUnstored(lab.Name) }
+
 func gap(op string, group fsm.GroupID, from, to int64) step {
 	return func(c *cluster) {
 		record := fsm.GapRecord{Group: &group, Period: hours(from, to), Cause: fsm.CauseAway}
@@ -143,6 +146,9 @@ func TestWhatRunsProve(t *testing.T) {
 	}{
 		{"the next run", whole, []step{run(24, 48)}},
 		{"a narrowed run", "proven 1-24", []step{run(24, 48, matches("a"))}},
+		{"another group has nothing to compare", whole, []step{run(24, 48, lacksGroups)}},
+		{"the storage has nothing of another group", "proven 1-24", []step{run(24, 48, lacksLab)}},
+		{"that run still resolves findings", whole, []step{friday, run(29, 32, lacksLab)}},
 		{"emptied disks", cut, []step{run(24, 48, scrapedFrom(31))}},
 		{"an open gap", cut, []step{run(24, 48), gap(fsm.OpAdd, shop, 30, 31)}},
 		{"a closed gap", whole, []step{gap(fsm.OpAdd, shop, 30, 31), run(24, 48), gap(fsm.OpClose, shop, 30, 31)}},
@@ -198,6 +204,18 @@ func TestUpgradeKeepsProofAndFindings(t *testing.T) {
 		step(c)
 	}
 	expect.Equal(t, "the status", c.String(), "proven 24-99, open 5-6")
+}
+
+// A record of level 7 does not say which group its finding belongs to.
+func TestFindingOfSeveralGroupsNeedsARunOfAll(t *testing.T) {
+	c := newCluster(t, fsm.Level7)
+	found := fsm.VerifyRun{Destination: "lts", Result: fsm.VerifyFindings, Period: hours(1, 24), Findings: hours(5, 6), Time: 24 * hour}
+	expect.NoError(t, c.apply(fsm.Encode(&found)))
+	upgrade(fsm.Level9)(c)
+	run(1, 24, lacksGroups)(c)
+	expect.Equal(t, "without a group", c.String(), "proven 6-24, open 5-6")
+	run(1, 24)(c)
+	expect.Equal(t, "with all", c.String(), "proven 1-24")
 }
 
 func TestAnotherTenantKeepsOnlyTheFindings(t *testing.T) {
@@ -260,6 +278,7 @@ func TestWhichRunsCount(t *testing.T) {
 		{"narrowed", proof.Request{QueryURL: "lts", Servers: both, Match: []string{"up"}}},
 		{"narrowed", proof.Request{QueryURL: "lts", Servers: both, Ignore: []string{"up"}}},
 		{"narrowed", proof.Request{QueryURL: "lts", Servers: both[:1]}},
+		{"narrowed", proof.Request{QueryURL: "lts", Servers: both, Groups: []string{"shop"}}},
 		{"none", proof.Request{QueryURL: "trial", Servers: both}},
 		{"none", proof.Request{QueryURL: "lts", Servers: both, Tenant: "other"}},
 	} {

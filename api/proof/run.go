@@ -2,6 +2,7 @@ package proof
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 // Run is the result that verify or refill reports to the leader.
@@ -17,7 +19,9 @@ type Run struct {
 	Selection fsm.ProofSelection `json:"selection,omitzero"`
 	ByGroup   []Group            `json:"by_group,omitempty"`
 	LeavesOut bool               `json:"leaves_out,omitempty"` // some series count as left out of a gap on purpose
-	Failure   string             `json:"failure,omitempty"`    // written by highlander, not quoted from a response
+	// LacksGroups means that a group was excluded, or had nothing to compare.
+	LacksGroups bool   `json:"lacks_groups,omitempty"`
+	Failure     string `json:"failure,omitempty"` // written by highlander, not quoted from a response
 	// OnlyResolves means that the run can only resolve findings. It is set for the final comparison of a refill, which
 	// may cover a single group, or history from before the storage was in use.
 	OnlyResolves bool `json:"only_mends,omitempty"`
@@ -40,12 +44,12 @@ type Group struct {
 
 // Request is what a command was asked to compare, by its flags or else by the node's configuration.
 type Request struct {
-	Destination, QueryURL, Tenant string
-	Servers, Match, Ignore        []string
+	Destination, QueryURL, Tenant  string
+	Servers, Groups, Match, Ignore []string
 }
 
 // NewRun returns a run that has no results yet, and counts as failed until they are added. The run is narrowed if the
-// request selects or ignores series, or omits a configured server. NewRun returns nil if the request names a storage
+// request selects groups or series, ignores series, or omits a configured server. NewRun returns nil if the request names a storage
 // other than the one configured for the destination, because such a run says nothing about that destination.
 func NewRun(request Request, configured *config.Verify) *Run {
 	isConfigured := configured.QueryURL != "" && cmp.Or(configured.Destination, request.Destination) == request.Destination
@@ -56,8 +60,9 @@ func NewRun(request Request, configured *config.Verify) *Run {
 	if !slices.ContainsFunc(request.Match, selectsAll) {
 		s.Match = request.Match
 	}
-	return &Run{Selection: s, VerifyRun: fsm.VerifyRun{
-		Destination: request.Destination, Result: fsm.VerifyFailed, IsNarrowed: len(s.Match)+len(s.Ignore) > 0 || s.LacksServers,
+	isNarrowed := len(request.Groups)+len(s.Match)+len(s.Ignore) > 0 || s.LacksServers
+	return &Run{Selection: s, LacksGroups: len(request.Groups) > 0, VerifyRun: fsm.VerifyRun{
+		Destination: request.Destination, Result: fsm.VerifyFailed, IsNarrowed: isNarrowed,
 	}}
 }
 
@@ -66,6 +71,13 @@ func (r *Run) MarkPartial(reason string) {
 	r.Selection.LacksServers = true
 	r.IsNarrowed = true
 	r.Failure = "the run was partial, because " + reason
+}
+
+// MarkUnstored records that the storage has nothing of a group that it should have. The run verifies no time, so that
+// the period is checked again, but it adds and resolves the findings of the other groups.
+func (r *Run) MarkUnstored(group string) {
+	r.IsNarrowed = true
+	r.Failure = fmt.Sprintf("the storage had no series of group %.100s", humanize.Name(group))
 }
 
 // everySeries is a selector that makes verify check all series, even at a large site.

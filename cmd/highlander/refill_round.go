@@ -13,6 +13,7 @@ import (
 
 // refillRound is what the runs share that refill a group's gap at one destination after another.
 type refillRound struct {
+	isAtEveryDestination    bool
 	visited                 []string // destinations
 	isConfirmed, isDeclined bool     // the operator is asked only once
 }
@@ -26,6 +27,73 @@ type destinationOutcome struct {
 	Others []destinationOutcome `json:"others,omitempty"` // only in the outcome of the first destination
 }
 
+// overallResult returns the result of the first destination that is not complete, or else verify.Complete.
+func (o destinationOutcome) overallResult() string {
+	for _, outcome := range append([]destinationOutcome{o}, o.Others...) {
+		if outcome.Result != verify.Complete {
+			return outcome.Result
+		}
+	}
+	return verify.Complete
+}
+
+// gapOutcome is the JSON output for one of several gaps.
+type gapOutcome struct {
+	Gap uint64 `json:"gap"`
+	destinationOutcome
+}
+
+// refillEach refills several gaps, one after another. A failure does not stop the later gaps, unless the operator has
+// declined or interrupted the refill.
+func (c *invocation) refillEach(gaps []uint64) error {
+	all := struct {
+		Result string       `json:"result"` // of the first gap and destination that is not complete
+		Gaps   []gapOutcome `json:"gaps"`
+	}{Result: verify.Complete}
+	var failures []error
+	var incomplete []string
+	for _, gap := range gaps {
+		r, err := newRefillRun(c, gap)
+		if err != nil {
+			return err
+		}
+		if !c.out.json {
+			c.say("Gap %d:", gap)
+		}
+		outcome, err := r.refill()
+		if !c.out.json && outcome.runFailure != nil {
+			c.say("Failed: %s.", outcome.Failure)
+		}
+		if !c.out.json {
+			fmt.Fprintln(c.out)
+		}
+		all.Gaps = append(all.Gaps, gapOutcome{gap, outcome})
+		if all.Result == verify.Complete {
+			all.Result = outcome.overallResult()
+		}
+		if outcome.overallResult() != verify.Complete {
+			incomplete = append(incomplete, fmt.Sprint("gap ", gap))
+		}
+		if err != nil {
+			failures = append(failures, fmt.Errorf("gap %d: %w", gap, err))
+		}
+		if r.round.isDeclined || errors.Is(err, errInterrupted) {
+			break
+		}
+	}
+	err := errors.Join(append(failures, c.out.print(all, func() {
+		if len(incomplete) == 0 {
+			c.say("The refill is complete for all %d gaps.", len(gaps))
+		} else {
+			c.say("The refill is not complete for %s.", humanize.List(incomplete))
+		}
+	}))...)
+	if err != nil || len(incomplete) == 0 {
+		return err
+	}
+	return errPrinted
+}
+
 // namesStorage reports whether the gap or a flag applies to only one destination.
 func (r *refillRun) namesStorage() bool {
 	return r.destination != "" || slices.ContainsFunc([]string{"query-url", "query.http-config", "tenant"}, r.IsSet)
@@ -33,7 +101,7 @@ func (r *refillRun) namesStorage() bool {
 
 // laterDestinations returns the destinations that the round has yet to visit after that of r.
 func (r *refillRun) laterDestinations() []string {
-	if r.round == nil {
+	if !r.round.isAtEveryDestination {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(r.queryable), func(name string) bool {
@@ -43,15 +111,14 @@ func (r *refillRun) laterDestinations() []string {
 
 // runAtEveryDestination refills a group's gap at the default destination, and then at each other one that has a query
 // URL and is missing a part of the gap. A failure at one destination does not stop the others.
-func (r *refillRun) runAtEveryDestination() error {
-	r.round = &refillRound{}
+func (r *refillRun) runAtEveryDestination() (destinationOutcome, error) {
+	r.round.isAtEveryDestination = true
 	err := r.run()
 	if r.checker == nil { // the node or the servers cannot be read, which concerns all destinations
-		return r.printFailure(err)
+		return r.finish(err), err
 	}
 	first := r.finishVisit(err)
 	failures := []error{err}
-	isComplete := first.Result == verify.Complete
 	for _, name := range r.laterDestinations() {
 		if r.round.isDeclined || errors.Is(err, errInterrupted) {
 			break
@@ -68,15 +135,14 @@ func (r *refillRun) runAtEveryDestination() error {
 			failures = append(failures, fmt.Errorf("destination %s: %w", humanize.Name(name), err))
 		}
 		first.Others = append(first.Others, outcome)
-		isComplete = isComplete && outcome.Result == verify.Complete
 	}
 	if failures[0] != nil && len(first.Others) > 0 {
 		failures[0] = fmt.Errorf("destination %s: %w", humanize.Name(r.destination), failures[0])
 	}
-	if err := errors.Join(append(failures, r.out.print(first, func() { r.printIncomplete(first) }))...); err != nil || isComplete {
-		return err
+	if !r.out.json {
+		r.printIncomplete(first)
 	}
-	return errPrinted
+	return first, errors.Join(failures...)
 }
 
 // errNotMissing says that a destination has no open part of the gap.
@@ -97,12 +163,12 @@ func (r *refillRun) runIfMissing() error {
 	if len(gap.Missing) == 0 {
 		return errNotMissing
 	}
-	fresh, err := newComparison(r.invocation)
+	fresh, err := newRefillRun(r.invocation, r.gap)
 	if err != nil {
 		return err
 	}
 	r.options, r.period = fresh.options, fresh.period
-	if err := errors.Join(r.readFlags(), r.takeScopeOf(gap)); err != nil {
+	if err := r.takeScopeOf(gap); err != nil {
 		return err
 	}
 	if !r.out.json {
@@ -112,16 +178,12 @@ func (r *refillRun) runIfMissing() error {
 	return r.run()
 }
 
-// finishVisit prints the result of a run that has ended with err, and returns it for the JSON output.
+// finishVisit is finish for one destination of the round.
 func (r *refillRun) finishVisit(err error) destinationOutcome {
 	r.round.visited = append(r.round.visited, r.destination)
-	if err != nil {
-		return destinationOutcome{Destination: r.destination, Result: verify.Failed, runFailure: r.newFailure(err)}
-	}
-	if !r.out.json {
-		r.printResult()
-	}
-	return destinationOutcome{Destination: r.destination, Result: r.result.Result, Outcome: r.result}
+	outcome := r.finish(err)
+	outcome.Destination = r.destination
+	return outcome
 }
 
 // printIncomplete ends the output of a round of several destinations with those that are not complete.

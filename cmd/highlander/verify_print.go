@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/internal/humanize"
 	"github.com/highlander-io/highlander/verify"
 	"github.com/highlander-io/highlander/verify/compare"
@@ -52,49 +53,134 @@ func (c *invocation) say(format string, args ...any) {
 	c.out.printWrapped("", "", humanize.EscapeUnprintable(fmt.Sprintf(format, args...)))
 }
 
-// printReport prints, for each group, what was compared, the harmless differences, and the findings, which are the
-// faults in the storage.
+// printReport prints what was compared, the harmless differences, and the findings, which are the faults in the storage.
 func (r *comparison) printReport(report *verify.Report) {
 	r.printUnread(report.Unread)
+	period := fmt.Sprintf("from %s to %s UTC", timeText(report.From), timeText(report.To))
+	if hasSeveralGroups(report) {
+		r.say("Compared %s with the servers, %s.", report.Storage, period)
+		r.printGroups(report)
+	} else {
+		r.say("Compared %s with %s, %s.", report.Storage, describeServers(report.Groups[0]), period)
+		r.say("%s", r.describeChecked(report, report.Groups[0]))
+	}
+	r.printNotes(report)
+	r.printDifferences(report)
+	if _, hasFindings := report.Span(compare.Faults...); hasFindings {
+		fmt.Fprintln(r.out)
+		r.printFindings(report)
+	}
+	fmt.Fprintln(r.out)
+}
+
+func hasSeveralGroups(report *verify.Report) bool {
+	return len(report.Groups)+len(report.NotCompared) > 1
+}
+
+// printNotes prints what limits or affects the comparison. A note that applies to every group is printed once.
+func (r *comparison) printNotes(report *verify.Report) {
+	if len(report.Ignored) > 0 {
+		r.say("Series that match %s were neither checked nor sent.", strings.Join(report.Ignored, " or "))
+	}
+	for i, g := range report.Groups {
+		for _, note := range notesOn(g) {
+			lacksNote := func(other *verify.GroupReport) bool { return !slices.Contains(notesOn(other), note) }
+			if slices.ContainsFunc(report.Groups, lacksNote) {
+				r.say("Group %s: %s", groupCell(g.ID()), note)
+			} else if i == 0 {
+				r.say("%s", note)
+			}
+		}
+	}
+	if r.areRulesUnknown {
+		r.say("The web port does not show the node's relabelling and replica labels. To apply them, run this on a node.")
+	}
+}
+
+func (r *comparison) printDifferences(report *verify.Report) {
+	if slices.ContainsFunc(report.Groups, func(g *verify.GroupReport) bool { return len(g.Differences) > 0 }) {
+		fmt.Fprintln(r.out, "\nDifferences that are not errors, and are not refilled:")
+	}
 	for _, g := range report.Groups {
-		r.say("Compared %s with %s, from %s to %s UTC.", report.Storage, describeServers(g), timeText(report.From), timeText(report.To))
-		r.say("%s", r.describeChecked(report, g))
-		if len(report.Ignored) > 0 {
-			r.say("Series that match %s were neither checked nor sent.", strings.Join(report.Ignored, " or "))
-		}
-		for _, note := range r.notesOn(g) {
-			r.say("%s", note)
-		}
-		if len(g.Differences) > 0 {
-			fmt.Fprintln(r.out, "\nDifferences that are not errors, and are not refilled:")
-		}
 		for _, d := range g.Differences {
 			line := fmt.Sprintf("%s %s, such as %s", humanize.Count(d.Samples, "sample"), kindTexts[d.Kind], shortSeries(d))
-			if d.Kind == compare.StandbyRules && !report.Unread.IsZero() {
+			if hasSeveralGroups(report) {
+				line = groupCell(g.ID()) + ": " + line
+			}
+			if d.Kind == compare.StandbyRules && g.IsPartlyRead {
 				line += " (a skipped server may have been current)"
 			}
 			r.out.printWrapped("", "- ", humanize.EscapeUnprintable(line))
 			r.printReasons("  ", d.Reasons)
 		}
-		if len(g.Findings) > 0 {
-			fmt.Fprintln(r.out)
-			r.printFindings(g.Findings)
-		}
-		fmt.Fprintln(r.out)
 	}
 }
 
-// printUnread names the servers that a partial run has not read, and the groups that it has not compared at all.
+// printGroups prints a row for each group, and then says why groups were not compared.
+func (r *comparison) printGroups(report *verify.Report) {
+	servers := func(names []string) string {
+		if r.out.wide {
+			return strings.Join(names, " ")
+		}
+		return humanize.Number(len(names))
+	}
+	t := newTable("GROUP", "RESULT", "SERVERS", "CHECKED", "SAMPLES", "SCRAPES (UTC)")
+	for _, g := range report.Groups {
+		result, checked, scrapes := g.Result, "every metric", "whole period"
+		if result == verify.Failed {
+			result = "partial"
+		}
+		if r.IsSet("match") {
+			checked = "matching series"
+		} else if g.Checked.IsEverySeries {
+			checked = "every series"
+		}
+		if g.Checked.From.IsZero() {
+			scrapes = ""
+		} else if isPartlyScraped(report, g) {
+			scrapes = g.Checked.From.Format("Jan 02 15:04") + " to " + g.Checked.To.Format("Jan 02 15:04")
+		}
+		samples := humanize.Number(g.Checked.UpSamples + g.Checked.OtherSamples)
+		t.addRow(groupCell(g.ID()), result, servers(g.Servers), checked, samples, scrapes)
+	}
+	for _, g := range report.NotCompared {
+		t.addRow(groupCell(g.ID()), "not compared", servers(g.Servers), "", "", "")
+	}
+	fmt.Fprintln(r.out)
+	r.out.printTable(t)
+	if len(report.NotCompared) > 0 {
+		fmt.Fprintln(r.out)
+	}
+	for _, g := range report.NotCompared {
+		r.say("Group %s was not compared: %s.", groupCell(g.ID()), g.Reason)
+	}
+}
+
+// groupCell names a group as --group takes it.
+func groupCell(id fsm.GroupID) string {
+	return humanize.Name(strings.TrimPrefix(id.Tenant+"/"+id.Name, "/"))
+}
+
+// printUnread names the servers and sources that a partial run has not read, and the groups that it has not compared
+// at all.
 func (r *comparison) printUnread(unread replicas.Unread) {
-	for _, server := range unread.Servers {
+	for _, server := range unread.Suspects() {
 		r.say("Skipped a server: %s.", server.Reason)
 	}
-	for _, id := range unread.Groups {
-		name := humanize.Name(id.Name)
-		if id.Tenant != "" {
-			name += " of tenant " + humanize.Name(id.Tenant)
+	for _, source := range unread.Sources {
+		advice := "It is sending, so its server must be reachable, and be named by verify.prometheus or --prometheus."
+		if source.IsSilent {
+			command := "highlander source forget "
+			if source.Group.Tenant != "" {
+				command += "--tenant " + humanize.ShellWord(source.Group.Tenant) + " "
+			}
+			command += humanize.Arguments(source.Group.Name, source.Name)
+			advice = r.withOwnFile("If it is a former source, remove it with `" + command + "`.")
 		}
-		r.say("Group %s was not compared, because none of its servers was read.", name)
+		r.say("No server was read for source %s of group %s. %s", humanize.Name(source.Name), groupCell(source.Group), advice)
+	}
+	for _, id := range unread.Groups {
+		r.say("Group %s was not compared, because none of its servers was read.", groupCell(id))
 	}
 }
 
@@ -131,15 +217,21 @@ func (r *comparison) describeChecked(report *verify.Report, g *verify.GroupRepor
 		sentences = fmt.Sprintf("%s, and at least one series of each metric of each job: %s, %s.", ups,
 			humanize.Count(checked.Metrics, "metric"), others)
 	}
-	const unremarkable = 5 * time.Minute
-	if !checked.From.IsZero() && (checked.From.Sub(report.From) > unremarkable || report.To.Sub(checked.To) > unremarkable) {
+	if isPartlyScraped(report, g) {
 		sentences += fmt.Sprintf(" The servers have scrapes only from %s to %s.", timeText(checked.From), timeText(checked.To))
 	}
 	return sentences
 }
 
+// isPartlyScraped reports whether the servers' scrapes cover noticeably less than the requested period.
+func isPartlyScraped(report *verify.Report, g *verify.GroupReport) bool {
+	const unremarkable = 5 * time.Minute
+	from, to := g.Checked.From, g.Checked.To
+	return !from.IsZero() && (from.Sub(report.From) > unremarkable || report.To.Sub(to) > unremarkable)
+}
+
 // notesOn returns sentences about the circumstances that limit or affect the comparison of a group.
-func (r *comparison) notesOn(g *verify.GroupReport) (notes []string) {
+func notesOn(g *verify.GroupReport) (notes []string) {
 	add := func(names []string, format string) {
 		if len(names) > 0 {
 			notes = append(notes, fmt.Sprintf(format, humanize.Names(names)))
@@ -155,25 +247,32 @@ func (r *comparison) notesOn(g *verify.GroupReport) (notes []string) {
 	if g.StoredInstead != "" {
 		notes = append(notes, fmt.Sprintf("Labels have changed. The storage has earlier samples in series such as %s.", g.StoredInstead))
 	}
-	if r.areRulesUnknown {
-		notes = append(notes, "The web port does not show the node's relabelling and replica labels. To apply them, run this on a node.")
-	}
 	return notes
 }
 
 // printFindings prints a table of the faults that verify has found, and the reasons why refill would not send some of
 // these samples. Without --wide, it shortens the jobs and the example series.
-func (r *comparison) printFindings(findings []verify.Finding) {
+func (r *comparison) printFindings(report *verify.Report) {
+	var findings []verify.Finding
+	var names []string // of each finding's group
 	var reasons verify.Reasons
-	for _, f := range findings {
-		reasons.Merge(f.Reasons...)
+	for _, g := range report.Groups {
+		for _, f := range g.Findings {
+			findings = append(findings, f)
+			names = append(names, groupCell(g.ID()))
+			reasons.Merge(f.Reasons...)
+		}
 	}
-	columns := []string{"FINDING", "BEGINS (UTC)", "LASTS", "SAMPLES", "INSTANCES", "JOBS", "SERIES"}
+	first := 1
+	if hasSeveralGroups(report) {
+		first = 0
+	}
+	columns := []string{"GROUP", "FINDING", "BEGINS (UTC)", "LASTS", "SAMPLES", "INSTANCES", "JOBS", "SERIES"}
 	if len(reasons) > 0 {
 		columns = append(columns, "REASON")
 	}
-	t := newTable(columns...)
-	for _, f := range findings {
+	t := newTable(columns[first:]...)
+	for n, f := range findings {
 		jobs := make([]string, len(f.Jobs))
 		for i, job := range f.Jobs {
 			jobs[i] = cmp.Or(job, "(none)")
@@ -192,11 +291,11 @@ func (r *comparison) printFindings(findings []verify.Finding) {
 			series = f.Example
 		}
 		row := []string{
-			cmp.Or(bufferTexts[f.Buffer], kindTexts[f.Kind]),
+			names[n], cmp.Or(bufferTexts[f.Buffer], kindTexts[f.Kind]),
 			f.From.Format("Jan 02 15:04:05"), humanize.Duration(max(f.To.Sub(f.From), time.Second)),
 			humanize.Number(f.Samples), humanize.Number(f.Instances), jobsText, series, mainReason(f.Reasons),
 		}
-		t.addRow(row[:len(columns)]...)
+		t.addRow(row[first:len(columns)]...)
 	}
 	r.out.printTable(t)
 	if len(reasons) > 0 {
@@ -246,6 +345,11 @@ func shortSeries(f verify.Finding) string {
 func (r *comparison) printAdvice(report *verify.Report, refill string) {
 	if report.Result == verify.Complete {
 		fmt.Fprintln(r.out, r.out.colorize(green, "The storage is complete.")+" "+r.describeCoverage(report))
+		if skipped := len(report.NotCompared); skipped > 0 {
+			r.say("It does not cover %s with nothing to compare.", humanize.Count(skipped, "group"))
+		} else if r.IsSet("group") {
+			r.say("It covers only the groups that --group names.")
+		}
 		return
 	}
 	has := func(kind compare.Kind) bool {
@@ -286,6 +390,10 @@ func (r *comparison) printAdvice(report *verify.Report, refill string) {
 	}
 	for _, g := range report.Groups {
 		r.explainMerged(g)
+	}
+	if unstored := report.Unstored(); len(unstored) > 0 {
+		r.say("The storage has no series of %s, so no time counts as verified. If it drops them on purpose, add a selector "+
+			"to verify.ignore, or to --ignore.", humanize.Names(unstored))
 	}
 	if !report.Unread.IsZero() {
 		r.say("This run is partial, because %s. Samples that only a skipped server has may be missing, so no time counts as "+
@@ -365,7 +473,7 @@ func (c *invocation) refillCommandFor(report *verify.Report) string {
 	span = span.Widen(verify.RefillMargin)
 	add("since", time.UnixMilli(max(span.From, report.From.UnixMilli())).UTC().Format(time.RFC3339))
 	add("until", time.UnixMilli(min(span.To, report.To.UnixMilli()+999)).UTC().Format(time.RFC3339))
-	for _, flag := range []string{"match", "ignore", "replica-label"} {
+	for _, flag := range []string{"group", "match", "ignore", "replica-label"} {
 		for _, value := range c.StringSlice(flag) {
 			add(flag, value)
 		}

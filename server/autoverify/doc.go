@@ -8,7 +8,8 @@
 //
 //	default destination  the first destination with a query URL
 //	attempt              a refill run that did not just have to wait. A gap gets at most attemptsMax
-//	partial run          a run without a server that is down. It verifies no time, closes no gap, and is not an attempt
+//	partial run          a run without a server that is down. It verifies no time, closes no gap, and is not an attempt.
+//	                     A verify run that finds nothing of a group in the storage is scheduled in the same way
 //	record               what the replicated state stores about the runs for a gap (fsm.GapAttempts)
 //	given up             describes a gap for which no further run is started
 //	storage              in names such as storageFacts: one destination, as the target of refills

@@ -17,22 +17,24 @@ import (
 func (r *rig) listedGaps() string { return r.gapsListedBy(r.Nodes[0]) }
 
 func (r *rig) gapsListedBy(node *harness.Node) string {
-	_, text, err := node.Get("/api/v1/gaps")
-	expect.NoError(r.t, err)
-	var list struct {
-		Gaps []struct {
-			ID    int
-			State string
-		}
-	}
-	expect.NoError(r.t, json.Unmarshal([]byte(text), &list))
 	var states []string
-	for _, gap := range list.Gaps {
-		if gap.ID != 0 {
-			states = append(states, gap.State)
-		}
+	for _, gap := range r.finalGaps(node) {
+		states = append(states, gap.State)
 	}
 	return strings.Join(states, " ")
+}
+
+type listedGap struct {
+	ID           int
+	Group, State string
+}
+
+func (r *rig) finalGaps(node *harness.Node) []listedGap {
+	_, text, err := node.Get("/api/v1/gaps")
+	expect.NoError(r.t, err)
+	var list struct{ Gaps []listedGap }
+	expect.NoError(r.t, json.Unmarshal([]byte(text), &list))
+	return slices.DeleteFunc(list.Gaps, func(gap listedGap) bool { return gap.ID == 0 })
 }
 
 func (r *rig) deliverWithListedGap() {

@@ -40,6 +40,9 @@ type Endpoint struct {
 	// Patience is how long to retry an endpoint that has never responded. Its address may be wrong, or it
 	// may be restarting.
 	Patience time.Duration
+	// FirstResponseTimeout, if not 0, is how long an endpoint that has never responded may take to begin a response.
+	// A frozen process still accepts connections.
+	FirstResponseTimeout time.Duration
 }
 
 const (
@@ -206,6 +209,12 @@ func (c *client) doOnce(ctx context.Context, r request) (*http.Response, error) 
 	method := http.MethodGet
 	if r.body != "" {
 		method = http.MethodPost
+	}
+	if c.FirstResponseTimeout > 0 && !c.hasResponded.Load() {
+		var cancel context.CancelCauseFunc
+		ctx, cancel = context.WithCancelCause(ctx)
+		timer := time.AfterFunc(c.FirstResponseTimeout, func() { cancel(os.ErrDeadlineExceeded) })
+		defer timer.Stop() // the body may take longer
 	}
 	req, err := http.NewRequestWithContext(ctx, method, address.String(), strings.NewReader(r.body))
 	if err != nil {

@@ -27,6 +27,7 @@ type Server struct {
 	// recorded holds the metric names of the recording rules. It is nil unless pushed series can be
 	// distinguished from all others.
 	recorded map[string]bool
+	shown    string // the whole configuration
 }
 
 // ServerConfig is the part of a server's configuration that says what it sends.
@@ -125,6 +126,7 @@ func OpenServer(ctx context.Context, e Endpoint) (*Server, error) {
 	if err != nil {
 		return nil, c.fail(err, c.explain(err))
 	}
+	s.shown = shown.YAML
 	if err := yaml.Unmarshal([]byte(shown.YAML), &s.Config); err != nil {
 		return nil, c.fail(errNoAPI, fmt.Errorf("the configuration of %s: %w", c.name, err))
 	}
@@ -133,6 +135,15 @@ func OpenServer(ctx context.Context, e Endpoint) (*Server, error) {
 
 // Name returns the server's URL without secrets.
 func (s *Server) Name() string { return s.name }
+
+// HasConfigOf reports whether two servers show the same configuration.
+func (s *Server) HasConfigOf(other *Server) bool { return s.shown == other.shown }
+
+// StartTime returns when the server's process started, to the nanosecond. It is empty if a proxy denies access.
+func (s *Server) StartTime(ctx context.Context) (string, error) {
+	info, err := getData[struct{ StartTime string }](ctx, s.client, "/api/v1/status/runtimeinfo", nil)
+	return info.StartTime, s.failUnlessDenied(err)
+}
 
 // LabelValues returns the values of a label in the series that match. A server answers for whole blocks, so some values
 // may be from outside the period.

@@ -183,7 +183,7 @@ func (w *gapWorld) startWithGap(isAcknowledged bool) *gapWorld {
 	w.gap = 1
 	w.period = refill.PeriodAround(w.cluster.gap(), w.cluster.now())
 	w.options.Group = &shop
-	w.options.GroupSizes = map[fsm.GroupID]int{shop: len(w.servers)}
+	w.options.Known = known{shop: sending("0", "1")}
 	return w
 }
 

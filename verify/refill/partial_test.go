@@ -19,6 +19,7 @@ import (
 	"github.com/highlander-io/highlander/verify"
 	"github.com/highlander-io/highlander/verify/compare"
 	"github.com/highlander-io/highlander/verify/fetch"
+	"github.com/highlander-io/highlander/verify/replicas"
 )
 
 func (w *world) deadServer() fetch.Endpoint {
@@ -186,13 +187,18 @@ func TestWhichRunsArePartial(t *testing.T) {
 	}
 	untrusted := httptest.NewTLSServer(http.NotFoundHandler())
 	defer untrusted.Close()
-	lab := fsm.GroupID{Name: "lab"}
-	pair, two := map[fsm.GroupID]int{shop: 2}, map[fsm.GroupID]int{shop: 2, lab: 2}
+	pair, two := known{shop: sending("0", "1")}, known{shop: sending("0", "1"), lab: sending("0", "1")}
+	former := replicas.KnownGroup{Sending: []string{"0", "1"}, Silent: []string{"old"}}
+	survivor, single := replicas.KnownGroup{Sending: []string{"1"}, HasHadReplicas: true}, sending("1")
+	stopped := replicas.KnownGroup{Silent: []string{"x"}}
+	alias := w.serve(serveServer(w.servers[1], w.today, "1"))
+	newcomer := w.serve(serveServer(w.servers[1], w.today, "2"))
 	type servers = []fetch.Endpoint
 	for name, c := range map[string]struct {
 		named      servers
 		configured []string
-		sizes      map[fsm.GroupID]int
+		sizes      known
+		names      []string
 		group      *fsm.GroupID
 		want       string
 	}{
@@ -207,18 +213,31 @@ func TestWhichRunsArePartial(t *testing.T) {
 		"only the survivor":        {named: servers{b}, configured: []string{"a", b.URL}, sizes: pair, want: "partial: 1 []"},
 		"under another URL":        {named: servers{b}, configured: []string{"a", "b"}, sizes: pair, want: "partial: 2 []"},
 		"nothing configured":       {named: servers{b}, sizes: pair, want: "whole"},
-		"all under other URLs":     {named: servers{a, b}, configured: []string{"a", "b"}, sizes: map[fsm.GroupID]int{shop: 3}, want: "whole"},
+		"all under other URLs":     {named: servers{a, b}, configured: []string{"a", "b"}, sizes: known{shop: former}, want: "whole"},
 		"one of two groups":        {named: servers{a, b}, configured: []string{"a", "b", "c", "d"}, sizes: two, want: "whole"},
 		"a dead group":             {named: servers{a, b, dead}, sizes: two, want: "partial: 1 [{ lab}]"},
 		"a gap of the other group": {named: servers{dead, a, b}, sizes: two, group: &shop, want: "whole"},
 
-		"a forgotten source": {named: servers{dead, b}, sizes: map[fsm.GroupID]int{shop: 1}, group: &shop, want: "partial: 1 []"},
-		"two single servers": {named: servers{dead, b}, sizes: map[fsm.GroupID]int{shop: 1, lab: 1}, group: &shop, want: "whole"},
+		"a forgotten source": {named: servers{dead, b}, sizes: known{shop: survivor}, group: &shop, want: "partial: 1 []"},
+		"two single servers": {named: servers{dead, b}, sizes: known{shop: single, lab: stopped}, group: &shop, want: "whole"},
+
+		"a forgotten source, and a sender":  {named: servers{dead, b}, sizes: known{shop: survivor, lab: single}, group: &shop, want: "partial: 1 []"},
+		"a forgotten source, and a silence": {named: servers{dead, b}, sizes: known{shop: survivor, lab: stopped}, group: &shop, want: "partial: 1 []"},
+		"a replica that never sent":         {named: servers{dead, b}, sizes: known{shop: single, lab: single}, group: &shop, want: "partial: 1 []"},
+		"two URLs of the survivor":          {named: servers{alias, b}, configured: []string{"a", "b"}, sizes: pair, want: "partial: 1 []"},
+		"a spare URL":                       {named: servers{a, alias, b}, sizes: pair, want: "whole"},
+		"another server in its place":       {named: servers{dead, b, newcomer}, sizes: pair, group: &shop, want: "partial: 1 []"},
+
+		"--group, and a dead group":              {named: servers{dead, a, b}, sizes: two, names: []string{"shop"}, want: "whole"},
+		"--group with a dead group":              {named: servers{dead, a, b}, sizes: two, names: []string{"shop", "lab"}, want: "partial: 1 [{ lab}]"},
+		"--group with a typo":                    {named: servers{a, b}, sizes: two, names: []string{"shop", "lap"}, want: "error"},
+		"--group with a typo, and a dead server": {named: servers{dead, a, b}, sizes: two, names: []string{"shop", "lap"}, want: "partial: 1 []"},
 	} {
 		o := w.options
 		o.Servers = c.named
 		o.Configured = c.configured
-		o.GroupSizes = c.sizes
+		o.Known = c.sizes
+		o.GroupNames = c.names
 		o.Group = c.group
 		got := "error"
 		if checker, err := verify.Open(t.Context(), o); err == nil {

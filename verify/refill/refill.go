@@ -279,6 +279,11 @@ func (r *Run) verifyAgain(ctx context.Context, span compare.Period, hasLost bool
 			r.Outcome.Result = verify.ResultOf(kind)
 		}
 	}
+	isUnchecked := func(g *verify.GroupReport) bool { return g.Result != verify.Complete && r.Outcome.After.Skips(g.ID()) }
+	lacksGroup := len(r.Outcome.Before.Unstored()) > 0 || slices.ContainsFunc(r.Outcome.Before.Groups, isUnchecked)
+	if r.Outcome.Result == verify.Complete && lacksGroup {
+		r.Outcome.Result = verify.Failed
+	}
 	if r.Outcome.Absent+r.Outcome.UnderOtherLabels > 0 {
 		r.Outcome.Result = verify.Findings
 	}

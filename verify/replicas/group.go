@@ -71,6 +71,14 @@ func (g *Group) Locate(ctx context.Context, p compare.Period) ([]*Group, error) 
 	return g.splitSites(ctx, p)
 }
 
+// ServerNames returns the URLs of the servers, without secrets.
+func (g *Group) ServerNames() (names []string) {
+	for _, s := range g.Servers {
+		names = append(names, s.Name())
+	}
+	return names
+}
+
 // AddedLabels returns the names of the labels that the storage adds.
 func (g *Group) AddedLabels() []string { return slices.Sorted(maps.Keys(g.added)) }
 

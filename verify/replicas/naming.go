@@ -20,6 +20,7 @@ import (
 type Server struct {
 	*fetch.Server
 	group       *Group
+	source      string // its name in the cluster; empty if that is unknown
 	entry       *fetch.RemoteWrite
 	destination *Destination
 	lastScrapes map[string]lastScrape // by job
@@ -96,12 +97,17 @@ func (s *Server) commonLabels() labels.Labels {
 	return b.Del(model.MetricNameLabel).Del(slices.Collect(maps.Keys(s.group.added))...).Labels()
 }
 
-// groupName returns the group to which a node assigns this server. If the server's remote_write entry names a group or
-// a source, the result is that group, or the default group. Otherwise the first pair in sources.labels whose replica
-// label the server sends applies, and the values of its group labels form the name.
-func (s *Server) groupName(of *sources) string {
-	if name := nameIn(s.entry, "group"); name != "" || nameIn(s.entry, "source") != "" {
-		return cmp.Or(name, of.DefaultGroup)
+// identify returns the group to which a node assigns this server, and the server's name as a source. If the server's
+// remote_write entry names a source, the group is the one that it names, or the default group. Otherwise the first pair
+// in sources.labels whose replica label the server sends applies, and the values of its group labels form the name
+// unless the entry has one. The source is empty if the server does not show its name, or has none.
+func (s *Server) identify(of *sources) (group, source string) {
+	group, source = nameIn(s.entry, "group"), nameIn(s.entry, "source")
+	if source == fetch.Hidden {
+		return cmp.Or(group, of.DefaultGroup), ""
+	}
+	if source != "" {
+		return cmp.Or(group, of.DefaultGroup), source
 	}
 	b := labels.NewBuilder(s.externalUp())
 	if !relabel.ProcessBuilder(b, s.entry.Rules...) {
@@ -117,9 +123,26 @@ func (s *Server) groupName(of *sources) string {
 				values = append(values, value)
 			}
 		}
-		return cmp.Or(strings.Join(values, "/"), of.DefaultGroup)
+		return cmp.Or(group, strings.Join(values, "/"), of.DefaultGroup), b.Get(pair.Replica)
 	}
-	return of.DefaultGroup
+	return cmp.Or(group, of.DefaultGroup), ""
+}
+
+// isSameAs reports whether two URLs lead to one server. Two servers can have the same configuration, but not the same
+// start time. If that time is not shown, the name of the source decides.
+func (s *Server) isSameAs(ctx context.Context, other *Server) (bool, error) {
+	if !s.HasConfigOf(other.Server) {
+		return false, nil
+	}
+	started, err := s.StartTime(ctx)
+	if err != nil {
+		return false, err
+	}
+	otherStarted, err := other.StartTime(ctx)
+	if started == "" || otherStarted == "" {
+		return s.source != "", err
+	}
+	return started == otherStarted, err
 }
 
 // NewRead returns a read of the series that match, and that no rule drops. The matchers may name external labels. The

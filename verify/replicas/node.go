@@ -140,7 +140,8 @@ func (r route) ID() fsm.GroupID { return fsm.GroupID{Tenant: r.Tenant, Name: r.N
 // refill must not.
 func (n *Node) routeOf(s *Server, flag string) (route, error) {
 	sent, own := n.tenantOf(s.entry), n.ownTenant()
-	r := route{Tenant: sent.Name, Name: s.groupName(&n.Sources)}
+	r := route{Tenant: sent.Name}
+	r.Name, _ = s.identify(&n.Sources)
 	r.QueryTenant = fetch.Tenant{Name: cmp.Or(flag, own.Name, sent.Name), Header: cmp.Or(own.Header, n.Destination.TenantHeader, sent.Header)}
 	if strings.Contains(r.QueryTenant.Name, fetch.Hidden) {
 		return r, fmt.Errorf("the tenant in the header %s is hidden: name it with --tenant", r.QueryTenant.Header)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -32,16 +33,30 @@ type Options struct {
 	Node          *Node // nil if none is named
 	// Group, if not nil, excludes the servers of all other groups.
 	Group *fsm.GroupID
-	// GroupSizes has the number of sources that the cluster knows in each group. It is empty without a node.
-	GroupSizes map[fsm.GroupID]int
+	// GroupNames, if not empty, excludes the groups that it does not name, as NAME or as TENANT/NAME.
+	GroupNames []string
+	// Known has what the cluster knows of each group. It is empty without a node.
+	Known map[fsm.GroupID]KnownGroup
 	// Configured has the URLs in verify.prometheus, even if Servers come from flags.
 	Configured []string
-	// NeedsAllServers makes a server that is down an error.
+	// NeedsAllServers makes it an error if a server cannot be read, or if the storage has nothing of a group.
 	NeedsAllServers bool
 	// Ignored selects series that are treated as dropped by a rule. It matches a server's labels, including the
 	// external labels.
 	Ignored [][]*labels.Matcher
 	Now     func() time.Time
+}
+
+// Selects reports whether Group and GroupNames include a group.
+func (o *Options) Selects(id fsm.GroupID) bool {
+	isNamed := slices.ContainsFunc(o.GroupNames, func(name string) bool { return isNameOf(name, id) })
+	return (o.Group == nil || *o.Group == id) && (len(o.GroupNames) == 0 || isNamed)
+}
+
+func (o *Options) selectsAll() bool { return o.Group == nil && len(o.GroupNames) == 0 }
+
+func isNameOf(name string, id fsm.GroupID) bool {
+	return name == id.Name || name == id.Tenant+"/"+id.Name
 }
 
 // Open reads the configuration of each server, and sorts the servers into groups. It skips servers that are down, and
@@ -53,34 +68,35 @@ func Open(ctx context.Context, o Options) ([]*Group, Unread, error) {
 		op.replica = append(op.replica, pair.Replica)
 	}
 	pending := o.Servers
-	if o.Group != nil {
+	if !o.selectsAll() {
 		pending = op.addResponding(ctx)
-	}
-	var down []UnreadServer
-	var failures []error
-	for _, endpoint := range pending {
-		// Only a server itself can say which group it belongs to. But if the group is already complete, the remaining
-		// servers belong to other groups.
-		if o.Group != nil && len(op.groups) > 0 && op.hasAllServers(op.groups[0]) {
-			break
+		// Only a server itself can say which group it belongs to. But if the selected groups are already complete, the
+		// remaining servers belong to other groups.
+		if op.hasAllSelected(len(pending)) {
+			return op.groups, Unread{}, nil
 		}
-		err := op.add(ctx, endpoint)
+	}
+	var failures []error
+	for i, err := range op.addAll(ctx, pending) {
 		failure, isOfServer := errors.AsType[*fetch.Failure](err)
 		if isOfServer && failure.IsDown && !o.NeedsAllServers && ctx.Err() == nil {
-			down = append(down, UnreadServer{URL: config.ShowURL(endpoint.URL), Reason: failure.Summary})
+			op.down = append(op.down, UnreadServer{URL: config.ShowURL(pending[i].URL), Reason: failure.Summary})
 			failures = append(failures, err)
 		} else if err != nil {
 			return nil, Unread{}, err
 		}
 	}
-	if len(op.groups) > 0 {
-		return op.groups, op.markPartlyRead(down), nil
+	if absent := op.absentSelection(); absent != "" && len(failures) == 0 {
+		return nil, Unread{}, fmt.Errorf("none of these servers writes to group %s: name that group's servers with --prometheus", absent)
 	}
-	if len(failures) > 0 {
+	if len(op.groups) == 0 {
 		return nil, Unread{}, errors.Join(failures...)
 	}
-	return nil, Unread{}, fmt.Errorf("none of these servers writes to group %s of %s: name that group's servers with --prometheus",
-		humanize.Name(o.Group.Name), describeTenant(o.Group.Tenant))
+	unread := op.markPartlyRead()
+	if o.NeedsAllServers && !unread.IsZero() {
+		return nil, Unread{}, PartialError{unread}
+	}
+	return op.groups, unread, nil
 }
 
 type opener struct {
@@ -88,143 +104,117 @@ type opener struct {
 	node    *Node
 	replica []string
 	groups  []*Group
+	// down has the servers that do not respond, and repeated the URLs that lead to a server that is already read. Such
+	// a URL may be a load balancer's, whose own server is down.
+	down, repeated []UnreadServer
 }
 
-// addResponding adds the servers that can be read immediately, and returns the others. Open waits for those only if the
-// wanted group is still incomplete, so that a server of another group may be down.
+// absentSelection names a group that the options ask for and that no server belongs to, or returns "".
+func (op *opener) absentSelection() string {
+	if id := op.options.Group; id != nil && len(op.groups) == 0 {
+		return humanize.Name(id.Name) + " of " + describeTenant(id.Tenant)
+	}
+	for _, name := range op.options.GroupNames {
+		if op.options.Group == nil && !slices.ContainsFunc(op.groups, func(g *Group) bool { return isNameOf(name, g.ID()) }) {
+			return humanize.Name(name)
+		}
+	}
+	return ""
+}
+
+// addResponding adds the servers that can be read immediately, and returns the others. Open waits for those only if a
+// selected group is still incomplete, so that a server of another group may be down.
 func (op *opener) addResponding(ctx context.Context) (others []fetch.Endpoint) {
 	const timeout = 10 * time.Second
-	for _, endpoint := range op.options.Servers {
-		once := endpoint
-		once.Patience = 0
-		ctx, cancel := context.WithTimeout(ctx, timeout)
-		if err := op.add(ctx, once); err != nil {
-			others = append(others, endpoint)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	once := slices.Clone(op.options.Servers)
+	for i := range once {
+		once[i].Patience = 0
+	}
+	for i, err := range op.addAll(ctx, once) {
+		if err != nil {
+			others = append(others, op.options.Servers[i])
 		}
-		cancel()
 	}
 	return others
 }
 
-// add adds a server to its group, unless Options.Group excludes that group.
-func (op *opener) add(ctx context.Context, endpoint fetch.Endpoint) error {
+// addAll adds servers in the given order, and returns the error of each. It contacts them concurrently, so that the
+// waits for those that are down do not add up.
+func (op *opener) addAll(ctx context.Context, endpoints []fetch.Endpoint) []error {
+	servers, errs := make([]*Server, len(endpoints)), make([]error, len(endpoints))
+	var opening sync.WaitGroup
+	for i, endpoint := range endpoints {
+		opening.Go(func() { servers[i], errs[i] = op.open(ctx, endpoint) })
+	}
+	opening.Wait()
+	for i, s := range servers {
+		if s != nil {
+			errs[i] = op.add(ctx, s)
+		}
+	}
+	return errs
+}
+
+// open reads a server's configuration, and returns the server in a group of its own. It returns nil if the options
+// exclude that group.
+func (op *opener) open(ctx context.Context, endpoint fetch.Endpoint) (*Server, error) {
 	o := op.options
 	remote, err := fetch.OpenServer(ctx, endpoint)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	entry, err := chooseEntry(remote, o)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	s := &Server{Server: remote, entry: entry, destination: &op.node.Destination}
+	_, s.source = s.identify(&op.node.Sources)
 	r, err := op.node.routeOf(s, o.Tenant)
-	if err != nil {
-		return err
-	}
-	if o.Group != nil && *o.Group != r.ID() {
-		return nil
+	if err != nil || !o.Selects(r.ID()) {
+		return nil, err
 	}
 	if err := remote.ReadRules(ctx); err != nil {
-		return err
+		return nil, err
 	}
-	i := slices.IndexFunc(op.groups, func(g *Group) bool { return g.ID() == r.ID() })
-	if i < 0 {
-		storage, err := fetch.NewStorage(ctx, o.Storage, r.QueryTenant)
+	storage, err := fetch.NewStorage(ctx, o.Storage, r.QueryTenant)
+	if err != nil {
+		return nil, err
+	}
+	s.group = &Group{route: r, Servers: []*Server{s}, Storage: storage, options: o, replica: op.replica}
+	return s, nil
+}
+
+// add moves an opened server into the group of its replicas, unless that group already has it under another URL.
+func (op *opener) add(ctx context.Context, s *Server) error {
+	g := op.find(s.group.ID())
+	if g == nil {
+		op.groups = append(op.groups, s.group)
+		return nil
+	}
+	for _, other := range g.Servers {
+		isSame, err := s.isSameAs(ctx, other)
 		if err != nil {
 			return err
 		}
-		i = len(op.groups)
-		op.groups = append(op.groups, &Group{route: r, Storage: storage, options: o, replica: op.replica})
+		if isSame {
+			reason := hostOf(s.URL) + " led to the same server as " + hostOf(other.URL)
+			op.repeated = append(op.repeated, UnreadServer{URL: config.ShowURL(s.URL), Reason: reason})
+			return nil
+		}
 	}
-	s.group = op.groups[i]
-	s.group.Servers = append(s.group.Servers, s)
+	s.group = g
+	g.Servers = append(g.Servers, s)
 	return nil
 }
 
-// Unread lists what a run should have read, but has not. It is part of the JSON reports.
-type Unread struct {
-	Servers []UnreadServer `json:"servers"`
-	// Groups lists the groups for which no server was read. It is set only if a server is down.
-	Groups []fsm.GroupID `json:"groups,omitempty"`
-}
-
-// UnreadServer is a server that is down, or that --prometheus has omitted.
-type UnreadServer struct {
-	URL    string `json:"url"`
-	Reason string `json:"reason"` // such as "b:9090 was unreachable"; it contains no secret
-}
-
-// IsZero reports whether the run has read every server that it needs. Otherwise the run is partial.
-func (u Unread) IsZero() bool { return len(u.Servers) == 0 }
-
-// Summary returns a short text for the status. u must not be zero.
-func (u Unread) Summary() string {
-	if others := len(u.Servers) - 1; others > 0 {
-		return fmt.Sprintf("%s, and %s could not be read", u.Servers[0].Reason, humanize.Count(others, "other server"))
+// find returns the group with this ID, or nil if none of its servers was read.
+func (op *opener) find(id fsm.GroupID) *Group {
+	if i := slices.IndexFunc(op.groups, func(g *Group) bool { return g.ID() == id }); i >= 0 {
+		return op.groups[i]
 	}
-	return u.Servers[0].Reason
-}
-
-// markPartlyRead sets IsPartlyRead in the groups that may lack a server, and returns what was not read. Servers that
-// were omitted, or are down while one group is wanted, count only if they may belong to a group that is compared.
-func (op *opener) markPartlyRead(down []UnreadServer) Unread {
-	o := op.options
-	omitted := o.omittedServers()
-	isAnyPartlyRead := false
-	for _, g := range op.groups {
-		g.IsPartlyRead = len(down)+len(omitted) > 0 && !op.hasAllServers(g)
-		isAnyPartlyRead = isAnyPartlyRead || g.IsPartlyRead
-	}
-	var unread Unread
-	if isAnyPartlyRead {
-		unread.Servers = slices.Concat(down, omitted)
-	}
-	if o.Group != nil || len(down) == 0 {
-		return unread
-	}
-	if !isAnyPartlyRead {
-		unread.Servers = down
-	}
-	for id, size := range o.GroupSizes {
-		if size > 0 && !slices.ContainsFunc(op.groups, func(g *Group) bool { return g.ID() == id }) {
-			unread.Groups = append(unread.Groups, id)
-		}
-	}
-	slices.SortFunc(unread.Groups, fsm.GroupID.Compare)
-	return unread
-}
-
-// omittedServers returns the configured servers that the flags do not name. A server can have several URLs, as through
-// a port forward, so none counts as omitted if the flags name at least as many servers as the configuration.
-func (o *Options) omittedServers() (omitted []UnreadServer) {
-	if len(o.Servers) >= len(o.Configured) {
-		return nil
-	}
-	for _, address := range o.Configured {
-		if !slices.ContainsFunc(o.Servers, func(e fetch.Endpoint) bool { return e.URL == address }) {
-			reason := hostOf(address) + " is in verify.prometheus, but was not named with --prometheus"
-			omitted = append(omitted, UnreadServer{URL: config.ShowURL(address), Reason: reason})
-		}
-	}
-	return omitted
-}
-
-// hasAllServers reports whether the servers that were not read must belong to other groups. For that, g needs a server
-// for each source that the cluster knows in it, including the silent ones.
-//
-// After `source forget`, the survivor of a pair looks like a complete group. So a single server is enough only if the
-// cluster knows a source for every server that is named or configured.
-func (op *opener) hasAllServers(g *Group) bool {
-	o := op.options
-	if size := o.GroupSizes[g.ID()]; size == 0 || len(g.Servers) < size {
-		return false
-	}
-	sources := 0
-	for _, size := range o.GroupSizes {
-		sources += size
-	}
-	return len(g.Servers) > 1 || sources >= max(len(o.Servers), len(o.Configured))
+	return nil
 }
 
 // chooseEntry returns the entry of a server's remote_write that leads to the storage. --remote-write selects it by its
