@@ -64,8 +64,11 @@ func TestGroupsAreJudgedOneByOne(t *testing.T) {
 	expectOutput(t, node.Command("refill", "--gap", ids["lab"], "--prometheus", lab.b.url, "--prometheus", lab.b.url+"/"), 1,
 		"led to the same server", "No server was read for source a of group team/lab", "The gaps of group lab stay open")
 
-	expectOutput(t, node.Command("refill", "--gap", ids["sandbox"], "--gap", ids["shop"], "--gap", ids["lab"]), 1,
+	expectOutput(t, node.Command("refill", "--gap", ids["sandbox"], "--gap", ids["lab"]), 1,
 		"The refill is not complete for gap "+ids["sandbox"]+".", "nothing to compare")
+	for _, changed := range []string{`"changed": true`, `"changed": false`} {
+		expectOutput(t, node.Command("refill", "--gap", ids["lab"], "--gap", ids["shop"], "--output", "json"), 0, changed)
+	}
 	shop.waitCount("work_total", 2*scrapes)
 	open := slices.DeleteFunc(shop.finalGaps(node), func(gap listedGap) bool { return gap.State == "closed" })
 	expect.Equal(t, fmt.Sprint("whether only sandbox is in ", open), len(open) == 1 && open[0].Group == "sandbox", true)
