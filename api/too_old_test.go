@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/api"
+	"github.com/highlander-io/highlander/internal/sitelink"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -63,4 +64,16 @@ func TestCentreCountsDownTheLimitsOfASite(t *testing.T) {
 		d := api.Document{Groups: []api.GroupStatus{g}}
 		expect.Equal(t, name, d.SiteRows(reportsNow)[0].TooOld, tt.want)
 	}
+}
+
+func TestSiteWhoseSamplesAreDroppedSoonComesFirst(t *testing.T) {
+	behind := func(name string, diskDays uint64, left api.TooOldIn) api.GroupStatus {
+		g := reportingSite(name, 0, 0, sitelink.Problem{Kind: "destination_behind", Severity: api.Warning})
+		g.Report.BacklogSeconds, g.Report.TimeToFullSeconds, g.Report.TooOldIn = 900, hours(24*diskDays), left
+		return g
+	}
+	d := api.Document{Groups: []api.GroupStatus{
+		behind("full in 10d", 10, api.TooOldIn{}), behind("drops in 4m", 24, api.TooOldIn{AgeLimit: new(uint64(240))}),
+	}}
+	expect.Equal(t, "first site", d.SiteRows(reportsNow)[0].Name, "drops in 4m")
 }

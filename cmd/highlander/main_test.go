@@ -299,3 +299,12 @@ func TestNumberOfArgumentsIsChecked(t *testing.T) {
 		}
 	}
 }
+
+// The chart passes --config.file before extraArgs, and a wrapper script may pass --output before its caller's flags.
+func TestFlagMayBeRepeatedWithTheSameValue(t *testing.T) {
+	for _, line := range []string{"run --config.file a.yml --config.file a.yml", "-o json status --output json"} {
+		if _, err := parseCommandLine(newTestProgram().app(), strings.Fields(line)); err != nil {
+			t.Errorf("%s: %v", line, err)
+		}
+	}
+}
