@@ -59,7 +59,12 @@ function update(node, next) {
     if (value === null) node.removeAttribute(name);
     else node.setAttribute(name, value);
   }
-  const unused = Map.groupBy(node.childNodes, identify);
+  const unused = new Map();
+  for (const child of node.childNodes) {
+    const key = identify(child);
+    if (!unused.has(key)) unused.set(key, []);
+    unused.get(key).push(child);
+  }
   const children = [...next.childNodes].map((wanted) => {
     const child = unused.get(identify(wanted))?.shift();
     if (child) update(child, wanted);
