@@ -155,6 +155,7 @@ type SiteRow struct {
 	State                                   string // sending, lagging, overdue, no samples or silent
 	Reported, Version, Nodes, Backlog, Disk string
 	TooOld                                  string // when its samples become too old; empty unless that precedes a full disk
+	IsAging                                 bool   // its samples are waiting, so that TooOld draws near
 	Problems                                []SiteProblem
 }
 
@@ -194,6 +195,7 @@ func newSiteRow(g *GroupStatus, now time.Time) SiteRow {
 	row.Nodes = fmt.Sprintf("%d of %d", r.NodesUp, r.Nodes)
 	row.Disk = siteDiskText(g, now)
 	row.TooOld = siteTooOldText(g, now)
+	row.IsAging = row.TooOld != "" && g.isSiteWaiting(now)
 	row.Backlog = "none"
 	if r.BacklogSeconds >= 10 {
 		row.Backlog = humanize.Seconds(float64(r.BacklogSeconds)) + ", " + humanize.Size(r.BacklogBytes)

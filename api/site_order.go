@@ -12,7 +12,7 @@ import (
 // The ranks of sites, the most urgent first.
 const (
 	siteCritical = iota
-	siteFullSoon
+	siteAtRisk
 	siteSilent
 	siteOverdue
 	siteImpaired
@@ -20,8 +20,8 @@ const (
 )
 
 const (
-	// siteFullSoonWithin is the time to a full disk below which a site is more urgent than one that is only cut off.
-	siteFullSoonWithin = 24 * time.Hour
+	// siteAtRiskWithin is the time left below which a site is more urgent than one that is only cut off.
+	siteAtRiskWithin = 24 * time.Hour
 	// siteJitter is by how much a pause between a site's deliveries may exceed the usual one.
 	siteJitter = 30 * time.Second
 )
@@ -35,11 +35,18 @@ func (g *GroupStatus) IsOverdue(now time.Time) bool {
 	return g.Site && !g.Silent && !g.HasNoSamples(now) && !slices.ContainsFunc(g.Sources, isOnTime)
 }
 
-func (g *GroupStatus) secondsToFull(now time.Time) float64 {
+// secondsLeft returns the time until a site's disk is full, or its waiting samples are too old.
+func (g *GroupStatus) secondsLeft(now time.Time) float64 {
 	if g.Report == nil {
 		return math.Inf(1)
 	}
-	return g.SiteTimeToFull(now)
+	left, tooOld := g.SiteTimeToFull(now), g.SiteTooOldIn(now)
+	for _, seconds := range []*uint64{tooOld.Window, tooOld.AgeLimit} {
+		if seconds != nil && g.isSiteWaiting(now) {
+			left = min(left, float64(*seconds))
+		}
+	}
+	return left
 }
 
 func (g *GroupStatus) siteRank(now time.Time) int {
@@ -48,8 +55,8 @@ func (g *GroupStatus) siteRank(now time.Time) int {
 		return siteHealthy
 	case severity == Critical:
 		return siteCritical
-	case g.secondsToFull(now) < siteFullSoonWithin.Seconds():
-		return siteFullSoon
+	case g.secondsLeft(now) < siteAtRiskWithin.Seconds():
+		return siteAtRisk
 	case g.Silent:
 		return siteSilent
 	case g.IsOverdue(now):
@@ -70,14 +77,14 @@ func (g *GroupStatus) reportedUrgency() (urgency int) {
 	return urgency
 }
 
-// CompareUrgency sorts the most urgent site first. Within a rank, that is the site whose disk is full first. Healthy
+// CompareUrgency sorts the most urgent site first. Within a rank, that is the site with the least time left. Healthy
 // sites and all other groups come last, and compare as equal.
 func CompareUrgency(a, b *GroupStatus, now time.Time) int {
 	rankA, rankB := a.siteRank(now), b.siteRank(now)
 	if rankA != rankB || rankA == siteHealthy {
 		return rankA - rankB
 	}
-	return cmp.Or(cmp.Compare(a.secondsToFull(now), b.secondsToFull(now)), CompareSites(a, b, now),
+	return cmp.Or(cmp.Compare(a.secondsLeft(now), b.secondsLeft(now)), CompareSites(a, b, now),
 		b.reportedUrgency()-a.reportedUrgency())
 }
 

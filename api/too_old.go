@@ -107,7 +107,7 @@ func siteTooOldText(g *GroupStatus, now time.Time) string {
 		}
 	}
 	left := g.SiteTooOldIn(now).Within(disk)
-	add(left.Window, " if others write")
+	add(left.Window, " if the tenant is shared")
 	add(left.AgeLimit, "")
 	return strings.Join(clauses, ", else ")
 }

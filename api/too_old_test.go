@@ -52,10 +52,10 @@ func TestCentreCountsDownTheLimitsOfASite(t *testing.T) {
 	}{
 		"runs 1.13.0":                   {},
 		"its disk ends sooner":          {limits: api.TooOldIn{Window: hours(99)}},
-		"is sending":                    {0, 9 * time.Minute, 0, window, "after 12h if others write"},
-		"has a link, but no samples":    {20 * hour, time.Minute, 0, window, "after 12h if others write"},
-		"is cut off":                    {5 * hour, 5 * hour, 0, both, "in 7h if others write, else in 15h"},
-		"is cut off for long":           {13 * hour, 13 * hour, 0, window, "now if others write"},
+		"is sending":                    {0, 9 * time.Minute, 0, window, "after 12h if the tenant is shared"},
+		"has a link, but no samples":    {20 * hour, time.Minute, 0, window, "after 12h if the tenant is shared"},
+		"is cut off":                    {5 * hour, 5 * hour, 0, both, "in 7h if the tenant is shared, else in 15h"},
+		"is cut off for long":           {13 * hour, 13 * hour, 0, window, "now if the tenant is shared"},
 		"wrote after its last report":   {10 * time.Minute, 19 * time.Minute, 0, api.TooOldIn{AgeLimit: hours(1)}, "in 50m"},
 		"was behind at its last report": {10 * time.Minute, 19 * time.Minute, 600, api.TooOldIn{AgeLimit: hours(1)}, "in 41m"},
 	} {
