@@ -166,6 +166,11 @@ func (c *cycle) judgeGap(ctx context.Context, g *fsm.GapRecord, closer *Closer) 
 	if err := c.forEachBuffered(ctx, around, closer.Judge); err != nil {
 		return nil, err
 	}
+	for _, q := range around {
+		if q.lastGap == g.ID {
+			closer.Keep(q.verdicts)
+		}
+	}
 	within := slices.DeleteFunc(around, func(q *request) bool { return !q.reaches(g) })
 	return within, closer.EndJudging()
 }
@@ -199,7 +204,7 @@ func (c *cycle) writeGap(
 			continue
 		}
 		q.lastGap = max(q.lastGap, g.ID) // it no longer awaits this gap
-		q.verdicts = nil
+		q.verdicts = q.verdicts.Lasting()
 	}
 	if stored > 0 {
 		c.logger().Info("a standby's samples for a gap are stored as late batches", "gap", g.ID, "samples", stored)

@@ -61,7 +61,7 @@ type request struct {
 	// These are gap IDs. lastGap is the last gap for which the request was examined, lacksShardFor the gap for which it
 	// needs another shard's requests, and gaveUpFor the gap for which it has stopped waiting for them.
 	lastGap, lacksShardFor, gaveUpFor uint64
-	verdicts                          Verdicts // kept while it waits for another shard
+	verdicts                          Verdicts // kept while it waits for another shard, and then the lasting ones
 }
 
 // keyOf returns the key of a source in Writer.servers: its group and the name of its server, which is the same for all

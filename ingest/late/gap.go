@@ -19,7 +19,7 @@ const stepMax = 5 * 60_000
 //
 //  1. AddLogged, for the log's batches around the gap;
 //  2. Survey, for the standby's requests around the gap, and then EndSurvey;
-//  3. Judge, for the same requests, and then EndJudging;
+//  3. Judge, for the same requests, Keep for those that are written, and then EndJudging;
 //  4. Take, for those that reach the gap;
 //  5. Closed, once all that was taken is in the log;
 //  6. Release, also after an error.

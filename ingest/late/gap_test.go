@@ -2,6 +2,7 @@ package late_test
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -219,6 +220,32 @@ func TestWhatClosesAGap(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) { expect.Equal(t, "taken", closeGap(t, c.logged, c.standby), c.want) })
+	}
+}
+
+// One shard's request is examined before the target has resumed, and the other one afterwards.
+func TestScrapeIsNotSplitByATargetThatResumesLate(t *testing.T) {
+	first, second := runOf("h_bucket 1", 113, 1), runOf("h_bucket +Inf", 113, 1)
+	standby := []run{runOf("up", 113, 1), first, second}
+	at := func(s int64) []run {
+		return []run{runOf("up", s, 1), runOf("h_bucket 1", s, 1), runOf("h_bucket +Inf", s, 1)}
+	}
+	early := newCloser(t, 100_000, 150_000, 10_000)
+	expect.NoError(t, judge(t, early, at(100), standby))
+	ofFirst := late.Verdicts{}
+	pick, _ := early.Take(bodyOf(t, first), ofFirst)
+	expect.Equal(t, "series of the first request", len(pick), 0)
+
+	for isWritten, want := range map[bool]int{true: 0, false: 1} {
+		later := newCloser(t, 100_000, 150_000, 10_000)
+		expect.NoError(t, judge(t, later, slices.Concat(at(100), at(159)), standby))
+		if isWritten {
+			later.Keep(ofFirst.Lasting())
+		}
+		for r, verdicts := range map[*run]late.Verdicts{&first: maps.Clone(ofFirst), &second: {}} {
+			pick, _ = later.Take(bodyOf(t, *r), verdicts)
+			expect.Equal(t, fmt.Sprint(r.name, ", if the first request is written: ", isWritten), len(pick), want)
+		}
 	}
 }
 

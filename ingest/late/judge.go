@@ -19,6 +19,7 @@ const (
 	shardIsMissing             // its scrape or its histogram is incomplete
 	bucketsDiffer              // the servers name the buckets of its histogram differently
 	notPlausible               // see holes.IsPlausible
+	notResumed                 // a part of its scrape was examined before the log had its target after the gap
 )
 
 // judgeSample returns why a standby's sample must not be stored, or noObjection. It must be called after EndJudging. A
@@ -28,6 +29,9 @@ func (c *Closer) judgeSample(s *series, r wire.Reading, verdicts Verdicts) objec
 	// If the whole target has ended during the gap, the table of fills can store this sample in order.
 	endsInGap := c.endsInGap(s)
 	if !s.after.exists() && !endsInGap {
+		if s.target != nil && s.target.resumed == never {
+			verdicts[scrapeID{s.target.id, r.Time}] = notResumed
+		}
 		return notInGap
 	}
 	if reach := c.gap.Reach(); r.Time < reach.From || r.Time > reach.To {
@@ -97,11 +101,35 @@ type scrapeID struct {
 	time   int64
 }
 
+// Lasting returns the verdicts that later Closers need once their request is written; see Closer.Keep.
+func (v Verdicts) Lasting() Verdicts {
+	var lasting Verdicts
+	for id, why := range v {
+		if why == notResumed {
+			if lasting == nil {
+				lasting = Verdicts{}
+			}
+			lasting[id] = why
+		}
+	}
+	return lasting
+}
+
+// Keep excludes the scrapes that a written request has left out because their target had not resumed. A slow job may
+// have resumed since, and the other requests would store only the rest of these scrapes. It must precede Take.
+func (c *Closer) Keep(lasting Verdicts) {
+	for id := range lasting {
+		if at, isKnown := c.index[id.target]; isKnown {
+			c.scrapeAt(c.series[at].target, id.time).objection = notResumed
+		}
+	}
+}
+
 // judgeScrape returns the objection to the standby's scrape of s at a time. A verdict is final once it is in verdicts.
 // A scrape that is merely incomplete is not recorded there, because its missing shard may still arrive.
 func (c *Closer) judgeScrape(s *series, at int64, verdicts Verdicts) objection {
 	id := scrapeID{s.target.id, at}
-	if why, isFinal := verdicts[id]; isFinal {
+	if why, isKnown := verdicts[id]; isKnown && why != notResumed { // that one counts only through Keep
 		return why
 	}
 	sc := c.scrapeAt(s.target, at)
