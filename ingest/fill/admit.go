@@ -258,6 +258,9 @@ func (t *Table) Replay(b Body, source string, origin Origin) {
 				t.take(g, sc, origin == FromFill && sc.verdict != taken)
 			default: // a stale marker may have been written without a verdict on its scrape
 				sc.flags |= hasMarker
+				if origin == FromEarlierEpoch && from != t.current { // as in reopen: the rest of that scrape must follow
+					t.take(g, sc, false)
+				}
 			}
 			if origin != FromFill { // its source was current at that time
 				g.currentSentUpTo = max(g.currentSentUpTo, s.Time)

@@ -1,6 +1,7 @@
 package fill_test
 
 import (
+	"fmt"
 	"math"
 	"testing"
 	"time"
@@ -96,4 +97,19 @@ func TestNewSourceAwaitsOnlyMarkersThatTheFormerWillSend(t *testing.T) {
 		wait, _ := p.JudgeWait(fill.Patience{Former: "a"})
 		expect.Equal(t, "wait", wait, want)
 	}
+}
+
+// a fails to scrape the pod once. The values of its next scrape wait for b's, and a shard with only a report passes them.
+func TestReportDoesNotEndThePauseOfAnotherShard(t *testing.T) {
+	const report = "scrape_series_added"
+	p := newHealthyPair(t)
+	p.admit(shard(t, report, 0, 10*interval))
+	p.admit(shard(t, "up", 0, 11*interval))
+	p.admit(shard(t, report, 0, 11*interval))
+	awaited := p.awaitedBeforeRound(12)
+	p.admit(shard(t, report, 0, 12*interval))
+	expect.Equal(t, "awaited scrapes", len(p.StillAwaited(awaited)), 1)
+
+	p.holdRound(11)
+	expect.Equal(t, "the fills of `up`", admit(p.Table, shard(t, "up", 1, 12*interval)), fmt.Sprint([]int64{11*interval + offsetOfB}))
 }

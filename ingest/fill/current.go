@@ -106,9 +106,13 @@ func (a *admission) admitOfScrape(r *row, g *target, sc *scrape, s *inspected) (
 // judgeIfPossible gives a scrape of the current source its verdict, if this sample is evidence enough for one.
 func (a *admission) judgeIfPossible(r *row, g *target, sc *scrape, s *inspected) {
 	switch {
-	case sc.state == unknown:
-		// The shard that shows whether the scrape succeeded has not come. But if this report ends a hole, the standbys'
-		// scrapes in the hole must be judged now, or its series would keep the hole.
+	case sc.state == unknown && a.isFilling && s.Kind == wire.StaleMarker && a.awaitsMarkerOfOther(r, sc):
+		// The target's other series have ended with that later scrape, and the buckets of a histogram must end together.
+		// Its `up` is behind the log, so the state may never become known.
+		sc.verdict = skipped
+	case sc.state == unknown, a.passesWaitingValues(r, sc):
+		// The shard that shows whether the scrape succeeded has not been admitted. But if this report ends a hole, the
+		// standbys' scrapes in the hole must be judged now, or its series would keep the hole.
 		if a.isFilling && a.endsHoleAsReport(r, sc, s) {
 			a.judgeBeforeReport(g, sc)
 		}
@@ -118,6 +122,19 @@ func (a *admission) judgeIfPossible(r *row, g *target, sc *scrape, s *inspected)
 	default:
 		a.judgeCurrent(g, sc)
 	}
+}
+
+// awaitsMarkerOfOther reports whether the next scrape in the log after own is another source's failed one, whose stale
+// marker for this series is still missing. That happens if a switchover falls between two shards.
+func (t *Table) awaitsMarkerOfOther(r *row, own *scrape) bool {
+	next := t.targetOf(r).after(own.time, isTaken)
+	return next != nil && next.source != own.source && next.state != good && next.time > r.last && r.isLiveBy(next.source)
+}
+
+// passesWaitingValues reports whether a report has come ahead of the values of its good scrape, which may be pausing
+// for a standby's scrape. Reports do not pause, and a verdict would end that wait.
+func (a *admission) passesWaitingValues(r *row, sc *scrape) bool {
+	return a.isFilling && r.has(isReport) && sc.state == good && a.expectsScrapeBefore(ownScrape{r.target, sc.time})
 }
 
 // admitFailure reports whether `up` = 0 or a stale marker stays in its request, if its scrape has failed or may have
@@ -180,13 +197,14 @@ func (t *Table) endsHoleAsReport(r *row, own *scrape, s *inspected) bool {
 }
 
 // judgeBeforeReport judges the scrapes in the hole before own, a scrape of the current source of which only reports
-// have arrived. The report series cannot wait for the shard that shows whether own succeeded. That result matters only
+// are admitted. The report series cannot wait for the shard that shows whether own succeeded. That result matters only
 // for scrapes close to own, which are not judged here. So own is treated as good for the duration of the call, which
 // makes it the end of the hole.
 func (t *Table) judgeBeforeReport(g *target, own *scrape) {
+	state := own.state
 	own.state = good
 	t.judgeBefore(g, own.time-t.distanceBefore(g.interval())+1)
-	own.state = unknown
+	own.state = state
 }
 
 // needsSkippedScrape reports whether a series needs its sample from own, a skipped scrape of the current source,

@@ -80,3 +80,35 @@ func TestBucketsEndTogetherIfTwoServersHaveMarkers(t *testing.T) {
 	expect.Equal(t, "markers", len(fills), 3)
 	expect.Equal(t, "those of the buckets", timesOf(fills[:2]), fmt.Sprint([]int64{ofC, ofC}))
 }
+
+// newTableAfterMarkers returns a table that is built after b has taken over. The log has ten rounds of a deleted pod
+// from a, and a's stale markers for only some of its series.
+func newTableAfterMarkers(t *testing.T, ended ...string) *fill.Table {
+	memory := new(fill.Memory)
+	memory.SetMax(64 << 20)
+	table := fill.New(memory, "b", 0)
+	t.Cleanup(table.Close)
+	for _, at := range rounds(1, 10, 0) {
+		table.Replay(ofPod(t, "old", at, 1, "1", "+Inf", "up"), "a", fill.FromEarlierEpoch)
+	}
+	table.Replay(ofPod(t, "old", 11*interval, math.Float64frombits(value.StaleNaN), ended...), "a", fill.FromEarlierEpoch)
+	return table
+}
+
+func TestScrapeIsSkippedIfTheFormerSourceHasEndedOneOfItsBuckets(t *testing.T) {
+	table := newTableAfterMarkers(t, "1")
+	rest := ofPod(t, "old", 10*interval+3000, 2, "+Inf", "up")
+	table.Inspect(rest)
+	expect.Equal(t, "samples left out", expect.Value(table.Admit(rest, true)).LeftOut, 2)
+}
+
+// b has learned of the deletion before a, whose last shard arrives after the switchover.
+func TestBucketsEndTogetherIfTheFormerSourceHasEndedOne(t *testing.T) {
+	const ofA, ofB = 11 * interval, 11*interval - 3000
+	stale := math.Float64frombits(value.StaleNaN)
+	table := newTableAfterMarkers(t, "1", "up")
+	table.Hold(ofPod(t, "old", ofA, stale, "+Inf"), "a", &standby.Item{}, 0)
+	admit(table, ofPod(t, "old", ofB, stale, "+Inf"))
+	fills, _ := table.Release(fill.Horizon{Usual: 13 * interval, Retried: 8 * interval})
+	expect.Equal(t, "the marker of +Inf", timesOf(fills), fmt.Sprint([]int64{ofA}))
+}
