@@ -143,3 +143,27 @@ func TestSparePathOfAnUnrelatedServerSuppliesItsEnd(t *testing.T) {
 		c.expectScrapesInOrder("up/t", 36+25)
 	})
 }
+
+// The path in use sends `up` = 0 in a request of its own. It waits for the standby, so the log has nothing that new.
+func TestPostponedSampleIsNoSkip(t *testing.T) {
+	t.Parallel()
+	runFills(t, "", 1, func(c *cluster) {
+		sendUp := func(instance string, up float64, paths ...string) {
+			s := series(c.now(), "__name__", "up", "instance", instance, "job", "app")
+			s.Samples[0].Value = up
+			for _, path := range paths {
+				c.leading().post(bodyV1(c, s), via(path))
+			}
+		}
+		for _, up := range append(slices.Repeat([]float64{1}, 12), 0, 0, 0) {
+			sendUp("t", 1, a1, a2)
+			pass(time.Second)
+			sendUp("t", 1, b1, b2)
+			sendUp("failing", 1, b1, b2)
+			pass(2 * time.Second)
+			sendUp("failing", up, a1, a2)
+			pass(7 * time.Second)
+		}
+		c.expectSwitchovers(0)
+	})
+}

@@ -126,7 +126,7 @@ func (e *Elector) changeOfPath(g *fsm.Group, to standby.Source) fsm.Switchover {
 // checkSkip returns nil if a live request may be written. If a spare path has samples that the request's path has
 // skipped, it switches to that spare path first. A server that restarts may have flushed its last samples through only
 // some of its paths, and they would be out of order after this request. A skip is suspected if the request's new
-// samples begin more than skipMin after the group's newest accepted sample.
+// samples begin more than skipMin after the group's newest sample, whether that was accepted or postponed.
 func (e *Elector) checkSkip(ctx context.Context, rq *decode.Request, epoch uint64) error {
 	if fsm.PathOf(rq.Source.Name) == "" {
 		return nil
@@ -135,6 +135,7 @@ func (e *Elector) checkSkip(ctx context.Context, rq *decode.Request, epoch uint6
 		return err
 	}
 	skipped := e.afterAccepted(rq.Source.Group)
+	skipped.From = max(skipped.From, e.deps.Tracker.NewestWritten(rq.Source.Group))
 	if skipped.From == 0 || rq.Scan.Counts.MaxTime <= skipped.From+skipMin.Milliseconds() {
 		return nil
 	}

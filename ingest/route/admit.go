@@ -167,6 +167,9 @@ func (r *Router) write(ctx context.Context, rq *Request, turn merge.Turn) (Answe
 	if rq.Scan.HasContent() {
 		rq.noteDecoded(rq.Scan.Counts)
 	}
+	if fsm.PathOf(rq.Source.Name) != "" {
+		rq.seen.NoteWritten(rq.Scan.Counts)
+	}
 	if written.IsNew && !rq.From.NeverCurrent {
 		var room [64]tracker.Scrape // enough for a usual request, which then allocates nothing here
 		rq.seen.NoteDelivered(turn.Epoch(), rq.Scan.Counts, rq.readScrapes(room[:], (*wire.Series).IsUp), rq.Host)

@@ -118,6 +118,7 @@ func (g *group) jumpTo(present time.Time) {
 	g.clock = groupClock{shown: present, at: g.deps.Now(), jumps: g.clock.jumps + 1}
 	g.Tracker.jumps++
 	g.delivered = deliveryEstimate{}
+	g.written = 0
 	limit := present.Add(fsm.FutureMax).UnixMilli()
 	for _, s := range g.sources {
 		if s.newest > limit {

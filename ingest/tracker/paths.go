@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/internal/wire"
 )
 
 // All paths of a server send the same samples, so one path, the path in use, represents the server: the current source
@@ -92,6 +93,27 @@ func (s *Source) hasOvertaken(other *Source) bool {
 func (s *Source) hasOutlasted(other *Source) bool {
 	isUpToDate := s.newest >= other.newest-other.silenceTimeout().Milliseconds()
 	return s.pace.last.Sub(other.pace.last) > burstGap && isUpToDate && other.isSilent(s.group.deps.Now())
+}
+
+// NoteWritten notes that a request of the current source has been written, even if all its samples were left out.
+func (s *Source) NoteWritten(c wire.Counts) {
+	g := s.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if reached, isBelieved := s.reachedTime(c); c.Samples() > 0 && isBelieved && s.wrongSince.IsZero() {
+		g.written = max(g.written, reached)
+	}
+}
+
+// NewestWritten returns the newest sample time that NoteWritten has got for a group, or 0. Unlike the newest accepted
+// sample, it includes those that were postponed or replaced by fills.
+func (t *Tracker) NewestWritten(id fsm.GroupID) int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if g := t.groups[id]; g != nil {
+		return g.written
+	}
+	return 0
 }
 
 // IsGroupSilent reports whether all sources of a group are silent.
