@@ -154,8 +154,8 @@ func (g *target) isLeftLiveByOutage(r *row, from sourceID) bool {
 // source's next sample, or nil.
 func (t *Table) hasBetterMarker(r *row, h *held, next *wire.Reading) bool {
 	g := t.targetOf(r)
-	if sc := g.find(t.held.sourceOf(h), h.time); sc != nil && sc.has(hasEndedBuckets|endsSkipped) {
-		return false // other buckets have ended with this scrape already, and a histogram must end as a whole
+	if sc := g.find(t.held.sourceOf(h), h.time); sc != nil && (isTaken(sc) || sc.has(hasEndedBuckets|endsSkipped)) {
+		return false // other buckets may have ended with this scrape already, and a histogram must end as a whole
 	}
 	if next != nil && next.Kind == wire.StaleMarker { // the current source is about to end the series itself
 		return true

@@ -112,3 +112,12 @@ func TestBucketsEndTogetherIfTheFormerSourceHasEndedOne(t *testing.T) {
 	fills, _ := table.Release(fill.Horizon{Usual: 13 * interval, Retried: 8 * interval})
 	expect.Equal(t, "the marker of +Inf", timesOf(fills), fmt.Sprint([]int64{ofA}))
 }
+
+// The same, but a has learned of the deletion first.
+func TestBucketsEndTogetherBeforeTheNewSourcesMarkers(t *testing.T) {
+	const ofA, ofB = 11 * interval, 11*interval + 3000
+	stale := math.Float64frombits(value.StaleNaN)
+	table := newTableAfterMarkers(t, "1")
+	table.Hold(ofPod(t, "old", ofA, stale, "+Inf", "up"), "a", &standby.Item{}, 0)
+	expect.Equal(t, "the marker of +Inf", admit(table, ofPod(t, "old", ofB, stale, "+Inf")), fmt.Sprint([]int64{ofA}))
+}
