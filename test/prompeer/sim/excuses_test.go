@@ -26,6 +26,7 @@ const (
 	splitScrape   excuse = "split-scrape"
 	secondMarker  excuse = "second-marker"
 	unendedForm   excuse = "unended-form"
+	firstFailure  excuse = "first-failure"
 	lostBuffer    excuse = "lost-buffer"
 	noFills       excuse = "no-fills"
 	lateStandby   excuse = "late-standby"
@@ -47,6 +48,7 @@ const (
 	refusedAnyway excuse = "refused-anyway"
 	storageFails  excuse = "storage-fails"
 	justResumed   excuse = "just-resumed"
+	ownTarget     excuse = "own-target"
 	slowExporter  excuse = "slow-exporter"
 	noWindow      excuse = "no-window"
 	expired       excuse = "expired"
@@ -56,15 +58,16 @@ const (
 var exceptions = []excuse{
 	lostShard, lostBuffer, noFills, lateStandby, clockSkew, wrongMajority, clockWasAhead, oldVersion, newRules,
 	splitMarkers, unclearReset, failingGroup, slowSearch, probedSeries, gapEdge, sharedUp, splitScrape, secondMarker,
-	unendedForm,
+	unendedForm, firstFailure,
 }
 
 // ordinaryExceptions are the exceptions that an ordinary world may need.
-var ordinaryExceptions = []excuse{lostShard, gapEdge, sharedUp, splitScrape, secondMarker, unendedForm}
+var ordinaryExceptions = []excuse{lostShard, gapEdge, sharedUp, splitScrape, secondMarker, unendedForm, firstFailure}
 
 // bounds are the cases that no promise covers, because no product could do better. They hold in every world.
 var bounds = []excuse{
 	standIn, noRoom, aloneAtEdge, neverEnded, refusedAnyway, storageFails, justResumed, slowExporter, noWindow, expired,
+	ownTarget,
 }
 
 func (w *world) allows(why excuse) bool {
@@ -336,11 +339,30 @@ func (v *view) excuseForFalseDown(m *sample, other *server, before, after *scrap
 		excuseIf(v.hasNoRoom(m, before, after), noRoom),
 		v.excuseForUnfilled(m),
 		excuseIf(!v.group.getsFills(), noFills),
+		excuseIf(v.isUnopposedFirstScrape(m, other, before), firstFailure),
 		v.excuseForPart(before),
 		v.excuseForPart(after),
 		excuseIf(v.isLate(before, m.scrape) || v.isLateForNext(after, m), lateStandby),
 		excuseIf(v.isMajorityWrong(at, v.loggedAt(m)), wrongMajority),
 		excuseIf(isShiftedPast || v.isMisordered(m.series.target, at), clockSkew))
+}
+
+// isUnopposedFirstScrape says whether m is of its server's first scrape of a target, and the other server's earlier
+// scrape is no evidence against it. Either nothing of that server had arrived for the target, or the scrape followed
+// one of another target at the same address so closely that the two may be one target under two label sets.
+func (v *view) isUnopposedFirstScrape(m *sample, other *server, before *scrape) bool {
+	t := m.scrape.target
+	if m.from.scrapes[t][0] != m.scrape || other.scrapes[t][0] != before {
+		return false
+	}
+	if first, _, _ := before.acked(); first > m.sent {
+		return true
+	}
+	isJustBefore := func(sc *scrape) bool { return sc.isGood && before.began-sc.began <= sc.target.interval*3/2 }
+	return slices.ContainsFunc(v.group.targets, func(old *target) bool {
+		isReplaced := old.instance == t.instance && old.deleted > 0 && old.deleted <= t.born
+		return isReplaced && slices.ContainsFunc(m.from.scrapes[old], isJustBefore)
+	})
 }
 
 // hasNoRoom says whether a single failure lies between two good scrapes of its own server, and no other scrape fits there.
@@ -444,11 +466,14 @@ func (v *view) excuseForHole(last, m, next *sample) excuse {
 }
 
 // isOnlyScrapeAtGapEdge reports whether m is the only scrape of its server that is missing between two stored samples,
-// at the start or the end of a gap for which late batches were written.
+// at the start or the end of a gap for which late batches were written. If m is next to one of the two samples, the
+// scrapes that its server has never delivered do not count.
 func (v *view) isOnlyScrapeAtGapEdge(last, m, next *sample) bool {
 	interval := m.series.target.interval
+	isAtEdge := min(m.time-last.time, next.time-m.time) <= (interval * 3 / 2).Milliseconds()
 	isAlsoMissing := func(o *sample) bool {
-		return o != m && o.from == m.from && o.isGood() && o.scrape.fitsBetween(last.scrape, next.scrape, interval)
+		counts := o != m && o.from == m.from && o.isGood() && (o.acked > 0 || !isAtEdge)
+		return counts && o.scrape.fitsBetween(last.scrape, next.scrape, interval)
 	}
 	if slices.ContainsFunc(between(m.series.samples, last.time, next.time), isAlsoMissing) {
 		return false
@@ -582,6 +607,8 @@ func (v *view) excuseForLag(newest *sample, due int64, isLogged bool) excuse {
 		return storageFails
 	case !slices.ContainsFunc(between(newest.series.samples, due-1, newest.time), wasOffered):
 		return justResumed // nothing has had the time to arrive
+	case !isLogged && v.isOwnTargetOneRoundLate(newest, due):
+		return ownTarget
 	case isLogged && v.waitsForFailingGroup():
 		return failingGroup
 	case isLogged:
@@ -592,6 +619,16 @@ func (v *view) excuseForLag(newest *sample, due int64, isLogged bool) excuse {
 		return excuseIf(newest.from.isTiny && v.group.skew() > guard, clockSkew) // a tiny source's own target is a fill
 	}
 	return excuseIf(v.isHeldBackByOwnDatabase(newest), clockWasAhead)
+}
+
+// isOwnTargetOneRoundLate says whether a series is of a standby that scrapes itself, and the storage has it up to one
+// interval before due. Such a sample is a fill, and waits until the current source's samples have passed its round.
+func (v *view) isOwnTargetOneRoundLate(newest *sample, due int64) bool {
+	t := newest.series.target
+	if t == nil || t.job != selfJob || newest.from == v.currentAt(newest.made) {
+		return false
+	}
+	return slices.ContainsFunc(v.atEnd[newest.series.key], func(p point) bool { return p.time >= due-t.interval.Milliseconds() })
 }
 
 // isHeldBackByOwnDatabase says whether the current source has no sample of a series, because its own database refuses the
