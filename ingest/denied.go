@@ -51,11 +51,11 @@ func newDeniedSampler() *deniedSampler {
 }
 
 // ObserveDenied examines a request that the web port is about to deny with 401 or 403. It may read the body, and writes
-// no response.
-func (h *Handler) ObserveDenied(w http.ResponseWriter, r *http.Request) {
+// no response. It reports whether the request names a known source.
+func (h *Handler) ObserveDenied(w http.ResponseWriter, r *http.Request) bool {
 	rq := newRequest(h.options.Load())
 	if mayBeProbe(r) || rq.identify(r, false, h.state) != nil || !h.denied.limiter.Allow() {
-		return
+		return false
 	}
 	identities := []wire.Identity{{}} // only the leader can decode a compact body
 	if rq.From.Source == "" && !rq.isCompact {
@@ -70,6 +70,7 @@ func (h *Handler) ObserveDenied(w http.ResponseWriter, r *http.Request) {
 	if len(groups) > 0 && !h.observeDenials(groups) {
 		h.reportDenials(r.Context(), groups)
 	}
+	return len(groups) > 0
 }
 
 // readIdentities returns the groups and sources that the labels in a body name, or nil if the body exceeds a limit.

@@ -137,6 +137,14 @@ func TestFinder(t *testing.T) {
 			s.elect()
 			s.scrape("up", 300, 360, 10)
 		}},
+		"a node that lacks the user becomes the leader": {want: "rejected 60-200;", play: func(s *site) {
+			s.scrape("up", 0, 60, 10)
+			s.leader.Append(fixture.Group, (start+60)*1000, sample("up", 60))
+			s.waitUntil(65)
+			s.elect()
+			s.deny(70, 190)
+			s.scrape("up", 200, 260, 10)
+		}},
 		"a wrong password neither opens a gap nor explains a later one": {want: "silent 200-300;", play: func(s *site) {
 			for at := int64(0); at <= 200; at += 10 {
 				s.deny(at, min(at, 150))

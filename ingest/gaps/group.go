@@ -71,8 +71,7 @@ type group struct {
 	listed  []fsm.Period // the latest final gaps
 	covered []fsm.Period // parts of listed that the source sent after all; not committed yet
 
-	// A gap that begins before awayUntil gets fsm.CauseAway. Otherwise, one that begins before rejectedUntil gets
-	// fsm.CauseRejected.
+	// These decide the cause of a gap; see causeAt.
 	awayUntil, rejectedUntil int64
 
 	quiet       time.Duration // how long no request has arrived although writes were allowed
@@ -249,10 +248,10 @@ func (g *group) reviewIdle(scrapes []scrape, now time.Time) {
 // causeAt returns the cause of a gap that begins at from. highlander is the cause if it was unavailable (until
 // awayUntil) or rejected writes (until rejectedUntil) after the gap began, and before it saw the group fall silent.
 // A 401 or 403 also counts after that, because it shows that a source is sending again. Otherwise the sources were
-// silent.
+// silent. If an election is followed by rejections, the longer of the two is the cause.
 func (g *group) causeAt(from int64) string {
 	switch {
-	case from < g.awayUntil:
+	case from < g.awayUntil && g.awayUntil-from >= g.rejectedUntil-g.awayUntil:
 		return fsm.CauseAway
 	case from < g.rejectedUntil:
 		return fsm.CauseRejected

@@ -28,7 +28,7 @@ type credentials struct {
 	key        []byte
 	matches    func(hash, password string) bool
 
-	observeDenied func(http.ResponseWriter, *http.Request) // may be nil
+	observeDenied func(http.ResponseWriter, *http.Request) bool // may be nil
 
 	// Each client address belongs to one of these queues. Passwords that are not remembered are checked one at a time in each queue. So a
 	// flood of them delays only the addresses of one queue.
@@ -89,8 +89,9 @@ func (c *credentials) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // deny rejects a request because of its password or its certificate.
 func (c *credentials) deny(w http.ResponseWriter, r *http.Request, status int, text string) {
-	if c.observeDenied != nil {
-		c.observeDenied(w, r)
+	isOfKnownSource := c.observeDenied != nil && c.observeDenied(w, r)
+	if answer, isWatched := w.(*answerRecorder); isWatched {
+		answer.isOfKnownSource = isOfKnownSource
 	}
 	rejectRequest(w, status, text)
 }

@@ -30,8 +30,9 @@ type Port struct {
 	// ProbePaths respond with their status alone to a GET or HEAD request without a password. Set it before Serve.
 	ProbePaths []string
 
-	// ObserveDenied, if set before Serve, gets each request before this port responds with 401 or 403.
-	ObserveDenied func(http.ResponseWriter, *http.Request)
+	// ObserveDenied, if set before Serve, gets each request before this port responds with 401 or 403. It
+	// reports whether the request names a known source.
+	ObserveDenied func(http.ResponseWriter, *http.Request) bool
 
 	name        string // name of the port in errors
 	listener    net.Listener

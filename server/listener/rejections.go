@@ -30,6 +30,8 @@ type Rejection struct {
 	User, Group string
 	// IsRetried is set for a run whose senders keep the rejected samples, and send them again.
 	IsRetried bool
+	// HasKnownSource is set if a request with a wrong login has named a source of the cluster.
+	HasKnownSource bool
 }
 
 // Rejections remembers the write requests that a port has rejected. It sees all answers, also those to a wrong password or a wrong path.
@@ -86,6 +88,7 @@ func (r *Rejections) noteAnswer(answer *answerRecorder, request *http.Request) {
 	run.Client = hostOf(request.RemoteAddr)
 	run.User = user
 	run.Group = group
+	run.HasKnownSource = run.HasKnownSource || answer.isOfKnownSource
 	if r.byStatus == nil {
 		r.byStatus = map[runKey]Rejection{}
 	}
@@ -97,6 +100,8 @@ type answerRecorder struct {
 	http.ResponseWriter
 	status int
 	reason []byte
+
+	isOfKnownSource bool
 }
 
 func (a *answerRecorder) isRejection() bool { return a.status >= 400 && a.status < 500 }

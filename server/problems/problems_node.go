@@ -281,7 +281,8 @@ func findReloadFailed(l *Observation, report func(api.Problem)) {
 	}
 }
 
-// Rejected requests are a problem once there have been at least rejectedMin of them, over at least rejectedAfter.
+// Rejected requests are a problem once there have been at least rejectedMin of them, over at least rejectedAfter. A known
+// source that loses samples is one immediately, because its hole may be too short for a gap.
 const (
 	rejectedAfter = time.Minute
 	rejectedMin   = 5
@@ -298,13 +299,17 @@ var rejectionActions = map[int]string{
 // client can cause it.
 func findRequestsRejected(l *Observation, report func(api.Problem)) {
 	for _, r := range l.Rejections {
-		if r.Last.Sub(r.Since) < rejectedAfter || r.Requests < rejectedMin {
+		hasLasted := r.Last.Sub(r.Since) >= rejectedAfter && r.Requests >= rejectedMin
+		if !hasLasted && (!r.HasKnownSource || r.IsRetried) {
 			continue
 		}
 		action := cmp.Or(rejectionActions[r.Status], "Correct the sender or its series. The sender's log has the full response.")
 		switch r.Status {
 		case http.StatusUnauthorized:
 			action = l.restartFirst("web.config_file", action)
+			if r.HasKnownSource && !r.IsRetried {
+				action += " Then run `highlander verify` to find the missing samples."
+			}
 		case http.StatusNotFound:
 			action = fmt.Sprintf("Make sure that the sender's remote_write url ends in %s/api/v1/write.", l.Config.Web.PathPrefix())
 		}
