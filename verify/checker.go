@@ -180,6 +180,7 @@ func (c *Checker) verify(ctx context.Context, scope Scope, selectors [][]*labels
 	}
 	report := &Report{From: timeOf(scope.Period.From), To: timeOf(scope.Period.To), Storage: c.groups[0].Storage.Name()}
 	report.Unread = c.unread
+	report.WithoutServers = c.findGroupsWithoutServers()
 	for _, selector := range c.options.Ignored {
 		report.Ignored = append(report.Ignored, fetch.SelectorOf(selector))
 	}
@@ -220,6 +221,18 @@ func (c *Checker) verify(ctx context.Context, scope Scope, selectors [][]*labels
 	}
 	report.Result = report.judge()
 	return report, nil
+}
+
+// findGroupsWithoutServers returns Report.WithoutServers. It omits the groups that a partial run names as unread.
+func (c *Checker) findGroupsWithoutServers() (ids []fsm.GroupID) {
+	for id, known := range c.options.Known {
+		hasServer := slices.ContainsFunc(c.groups, func(g *replicas.Group) bool { return g.ID() == id })
+		if len(known.Sending) > 0 && c.options.Selects(id) && !hasServer && !slices.Contains(c.unread.Groups, id) {
+			ids = append(ids, id)
+		}
+	}
+	slices.SortFunc(ids, fsm.GroupID.Compare)
+	return ids
 }
 
 // ErrNothing means that no group had anything to compare.

@@ -28,6 +28,8 @@ type Report struct {
 	Groups  []*GroupReport `json:"groups"`
 	// NotCompared has the groups with nothing to compare. They are not in Groups.
 	NotCompared []SkippedGroup `json:"not_compared,omitempty"`
+	// WithoutServers has the groups that are writing to the cluster, and to which none of the servers belongs.
+	WithoutServers []fsm.GroupID `json:"without_servers,omitempty"`
 	// Ignored has the selectors of the series that were neither checked nor sent.
 	Ignored []string `json:"ignored,omitempty"`
 	// Unread is set if the run is partial. The result is then never Complete.

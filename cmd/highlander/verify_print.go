@@ -350,6 +350,13 @@ func (r *comparison) printAdvice(report *verify.Report, refill string) {
 		} else if r.IsSet("group") {
 			r.say("It covers only the groups that --group names.")
 		}
+		if ids := report.WithoutServers; len(ids) > 0 {
+			others := ""
+			if len(ids) > 1 {
+				others = " and " + humanize.Count(len(ids)-1, "other group")
+			}
+			r.say("It does not cover group %s%s, whose servers are not named by verify.prometheus or --prometheus.", groupCell(ids[0]), others)
+		}
 		return
 	}
 	has := func(kind compare.Kind) bool {

@@ -3,6 +3,7 @@ package verify
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -74,4 +75,11 @@ func TestGroupsAreJudgedOneByOne(t *testing.T) {
 	expect.Equal(t, fmt.Sprint("whether only sandbox is in ", open), len(open) == 1 && open[0].Group == "sandbox", true)
 	expectOutput(t, node.Command("verify", "--since", "2h"), 0, "The storage is complete.", "1 group with nothing to compare")
 	expectOutput(t, node.Command("status", "--wide"), 0, "in 2 of 3 groups")
+	expectOutput(t, node.Command("verify", "--group", "shopp"), 1, "none of these servers writes to group shopp")
+	expect.Equal(t, "a mistyped group counts as a failed run", strings.Contains(node.Must("status"), "failed"), false)
+
+	node.Set("verify", "prometheus", servers[:4])
+	node.Reload()
+	shop.send(node.WriteURL(), "a", func(k int, _ labels.Labels) bool { return k == scrapes-1 }, "cluster", "lab", "__replica__", "a")
+	expectOutput(t, node.Command("verify", "--since", "2h"), 0, "It does not cover group team/lab, whose servers")
 }
