@@ -278,6 +278,7 @@ func (c *Checker) explainEmpty(g *replicas.Group, t *tally) *SkippedGroup {
 	default:
 		skipped.Reason = server + " has no samples of this period that its rules would send; check --since, --until and " +
 			"the server's retention"
+		skipped.HasNoSamples = true
 	}
 	return skipped
 }

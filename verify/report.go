@@ -45,6 +45,8 @@ type SkippedGroup struct {
 	// IsUnstored is set if the servers have samples to send, and the storage has no series of the group. The report is
 	// then never Complete.
 	IsUnstored bool `json:"unstored,omitempty"`
+	// HasNoSamples is set if the servers have no samples of the period at all.
+	HasNoSamples bool `json:"-"`
 
 	group *replicas.Group
 }

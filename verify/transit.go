@@ -155,12 +155,19 @@ func GroupIn(doc *api.Document, tenant, group string) *api.GroupStatus {
 
 // DescribeGroup converts the status of a group for package replicas.
 func DescribeGroup(g *api.GroupStatus, now time.Time) replicas.KnownGroup {
-	known := replicas.KnownGroup{Sending: g.SendingSources(now), HasHadReplicas: g.Standby.Requests > 0 || g.Epoch > 1}
+	known := replicas.KnownGroup{Sending: g.SendingSources(now)}
+	var received, standbyRequests uint64
 	for i := range g.Sources {
-		if source := &g.Sources[i]; source.IsSilent(now) {
+		source := &g.Sources[i]
+		received += source.Received
+		standbyRequests += source.StandbyRequests
+		if source.IsSilent(now) {
 			known.Silent = append(known.Silent, source.Name)
 		}
 	}
+	// The counters of a group keep what a forgotten source has sent.
+	hasHadReplicas := g.Standby.Requests > 0 || g.Epoch > 1
+	known.HasForgottenReplica = hasHadReplicas && (g.Samples.Received > received || g.Standby.Requests > standbyRequests)
 	return known
 }
 

@@ -37,9 +37,9 @@ func TestFollowerWithOtherLoginsIsReportedAndExplainsItsGap(t *testing.T) {
 	expect.NoError(t, os.WriteFile(filepath.Join(dir, follower.ID), []byte(users), 0o600))
 	expect.Equal(t, "status", writeUp(follower, 0), http.StatusUnauthorized)
 	expect.Equal(t, "status", writeUp(leader, 40*time.Second), http.StatusNoContent)
-	expect.Eventually(t, "the warning and the gap", func() error {
+	expect.Eventually(t, "the warnings and the gap", func() error {
 		said := leader.Command("status").Stdout + leader.Command("gap", "list", "--output", "json").Stdout
 		hasBoth := strings.Contains(said, follower.ID+" has different logins from") && strings.Contains(said, `"rejected"`)
-		return expect.ErrorUnless(hasBoth, "%s", said)
+		return expect.ErrorUnless(hasBoth && strings.Contains(said, follower.ID+" responds with 401"), "%s", said)
 	})
 }

@@ -39,13 +39,13 @@ func (w *world) addLab(whole compare.Period, storage *database) {
 }
 
 func TestGroupWithNothingToCompareDoesNotStopTheOthers(t *testing.T) {
+	addLater := func(w *gapWorld) { w.addLab(compare.Period{From: w.whole.To - 10*minute, To: w.whole.To}, w.storage) }
 	for name, c := range map[string]struct {
 		arrange      func(w *gapWorld)
 		result, says string
 	}{
-		"it was added later": {func(w *gapWorld) {
-			w.addLab(compare.Period{From: w.whole.To - 10*minute, To: w.whole.To}, w.storage)
-		}, verify.Complete, "no samples of this period"},
+		"it was switched off":   {addLater, verify.Complete, "no samples of this period"},
+		"it has lost its disks": {addLater, verify.Failed, "Its gaps in this period stay open"},
 		"it is filtered out": {func(w *gapWorld) {
 			w.addLab(w.whole, &database{})
 			w.options.Ignored = [][]*labels.Matcher{{fetch.OneOf("cluster", lab.Name)}}
@@ -60,6 +60,9 @@ func TestGroupWithNothingToCompareDoesNotStopTheOthers(t *testing.T) {
 			w := newPairWorld(t, 7*minute).startWithGap(false)
 			w.options.Group, w.gap = nil, 0
 			gap := fsm.GapRecord{Group: &lab, Period: fsm.Period(w.lossIn), Interval: interval, Cause: fsm.CauseAway}
+			if name == "it was switched off" {
+				gap.Cause = fsm.CauseSilent
+			}
 			expect.NoError(t, apply(w.cluster, &fsm.GapOp{Op: fsm.OpAdd, Gaps: []fsm.GapRecord{gap}}))
 			c.arrange(w)
 
@@ -68,14 +71,14 @@ func TestGroupWithNothingToCompareDoesNotStopTheOthers(t *testing.T) {
 			expect.Equal(t, "the result", outcome.Result, c.result)
 			gaps := api.NewGapList(w.cluster.state.Gaps()).Gaps
 			expect.Equal(t, "the gaps of shop and lab", gaps[0].State+" "+gaps[1].State, "closed open")
-			skipped := outcome.After.NotCompared
+			skipped := outcome.Before.NotCompared
 			expect.Equal(t, fmt.Sprint("whether lab is explained in ", skipped),
 				len(skipped) == 1 && skipped[0].ID() == lab && strings.Contains(skipped[0].Reason, c.says), true)
 
 			var run proof.Run
 			outcome.After.Record(&run)
 			expect.Equal(t, "the recorded groups", fmt.Sprint(run.Groups, len(run.ByGroup), run.LacksGroups), "1 1 true")
-			expect.Equal(t, "whether it verifies no time", run.IsNarrowed, c.result == verify.Failed)
+			expect.Equal(t, "whether it verifies no time", run.IsNarrowed, skipped[0].IsUnstored)
 		})
 	}
 }
@@ -87,6 +90,15 @@ func TestTwoURLsOfTheSurvivorCloseNoGap(t *testing.T) {
 	expect.Equal(t, "the gap", w.cluster.gap().State, api.GapOpen)
 	expect.Equal(t, "the result", outcome.Result, verify.Failed)
 	expect.Equal(t, "the samples", w.sentByJob(), "map[app:80]")
+}
+
+func TestURLThatLeadsToAnotherGroupClosesNoGap(t *testing.T) {
+	w := newPairWorld(t, 7*minute).startWithGap(false)
+	w.addLab(w.whole, w.storage)
+	w.options.Servers[2] = w.options.Servers[0]
+	w.options.Known = known{shop: {Sending: []string{"1"}, Silent: []string{"0"}}, lab: sending("0", "1")}
+	expect.Equal(t, "the result", w.refill().Result, verify.Failed)
+	expect.Equal(t, "the gap", w.cluster.gap().State, api.GapOpen)
 }
 
 // The servers lose their disks after the refill has read them, so nothing shows that the storage has the samples.

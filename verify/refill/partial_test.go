@@ -189,7 +189,7 @@ func TestWhichRunsArePartial(t *testing.T) {
 	defer untrusted.Close()
 	pair, two := known{shop: sending("0", "1")}, known{shop: sending("0", "1"), lab: sending("0", "1")}
 	former := replicas.KnownGroup{Sending: []string{"0", "1"}, Silent: []string{"old"}}
-	survivor, single := replicas.KnownGroup{Sending: []string{"1"}, HasHadReplicas: true}, sending("1")
+	survivor, single := replicas.KnownGroup{Sending: []string{"1"}, HasForgottenReplica: true}, sending("1")
 	stopped := replicas.KnownGroup{Silent: []string{"x"}}
 	alias := w.serve(serveServer(w.servers[1], w.today, "1"))
 	newcomer := w.serve(serveServer(w.servers[1], w.today, "2"))

@@ -23,3 +23,16 @@ func TestSingleServerWithPathsIsAWholeGroup(t *testing.T) {
 	unread := expect.Value(verify.Open(t.Context(), w.options)).Unread()
 	expect.Equal(t, "what was not read", unread.Summary(), "")
 }
+
+func TestCountersShowAForgottenReplica(t *testing.T) {
+	for name, survivor := range map[string]api.SourceStatus{
+		"the standby is forgotten":        {Received: 1000},
+		"the current source is forgotten": {Received: 400, StandbyRequests: 100},
+	} {
+		status := api.GroupStatus{
+			Epoch: 1, Samples: api.GroupSamples{Received: 1000}, Standby: api.StandbyRequests{Requests: 100},
+			Sources: []api.SourceStatus{survivor},
+		}
+		expect.Equal(t, name, verify.DescribeGroup(&status, time.Now()).HasForgottenReplica, true)
+	}
+}

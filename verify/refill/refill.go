@@ -16,6 +16,7 @@ import (
 
 	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/api/apiclient"
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/internal/humanize"
 	"github.com/highlander-io/highlander/verify"
 	"github.com/highlander-io/highlander/verify/absence"
@@ -67,6 +68,7 @@ type Run struct {
 	backlog verify.Backlog
 	read    compare.Period // Period, extended back to where the losses of its gaps begin
 
+	hasLostGap bool // see markLostGaps
 	hasSentAll bool // all is sent but not yet known to be queryable, so no later run may send
 }
 
@@ -122,9 +124,30 @@ func (r *Run) compareOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	gaps, err := r.cluster.listGaps(ctx)
+	if err != nil {
+		return err
+	}
+	r.markLostGaps(report, gaps)
 	r.Outcome.Before = report
 	r.Outcome.Result = report.Result
 	return nil
+}
+
+// markLostGaps fails a report if highlander has caused a gap in the period, and the group's servers no longer have it.
+func (r *Run) markLostGaps(report *verify.Report, gaps []api.Gap) {
+	gapsOf := r.gapsInPeriod(slices.DeleteFunc(gaps, func(g api.Gap) bool { return g.Cause == fsm.CauseSilent }))
+	for i := range report.NotCompared {
+		g := &report.NotCompared[i]
+		if !g.HasNoSamples || len(gapsOf(g.Tenant, g.Name)) == 0 {
+			continue
+		}
+		g.Reason += ". Its gaps in this period stay open"
+		r.hasLostGap = true
+		if report.Result == verify.Complete {
+			report.Result = verify.Failed
+		}
+	}
 }
 
 // Plan returns the periods to read: those in which the comparison found missing samples, and those that the cluster
@@ -280,7 +303,7 @@ func (r *Run) verifyAgain(ctx context.Context, span compare.Period, hasLost bool
 		}
 	}
 	isUnchecked := func(g *verify.GroupReport) bool { return g.Result != verify.Complete && r.Outcome.After.Skips(g.ID()) }
-	lacksGroup := len(r.Outcome.Before.Unstored()) > 0 || slices.ContainsFunc(r.Outcome.Before.Groups, isUnchecked)
+	lacksGroup := r.hasLostGap || len(r.Outcome.Before.Unstored()) > 0 || slices.ContainsFunc(r.Outcome.Before.Groups, isUnchecked)
 	if r.Outcome.Result == verify.Complete && lacksGroup {
 		r.Outcome.Result = verify.Failed
 	}

@@ -100,10 +100,11 @@ func Open(ctx context.Context, o Options) ([]*Group, Unread, error) {
 }
 
 type opener struct {
-	options *Options
-	node    *Node
-	replica []string
-	groups  []*Group
+	options    *Options
+	node       *Node
+	replica    []string
+	groups     []*Group
+	unselected []*Server // of the groups that the options exclude
 	// down has the servers that do not respond, and repeated the URLs that lead to a server that is already read. Such
 	// a URL may be a load balancer's, whose own server is down.
 	down, repeated []UnreadServer
@@ -157,8 +158,8 @@ func (op *opener) addAll(ctx context.Context, endpoints []fetch.Endpoint) []erro
 	return errs
 }
 
-// open reads a server's configuration, and returns the server in a group of its own. It returns nil if the options
-// exclude that group.
+// open reads a server's configuration, and returns the server in a group of its own. If the options exclude
+// that group, the group has only its route.
 func (op *opener) open(ctx context.Context, endpoint fetch.Endpoint) (*Server, error) {
 	o := op.options
 	remote, err := fetch.OpenServer(ctx, endpoint)
@@ -172,8 +173,12 @@ func (op *opener) open(ctx context.Context, endpoint fetch.Endpoint) (*Server, e
 	s := &Server{Server: remote, entry: entry, destination: &op.node.Destination}
 	_, s.source = s.identify(&op.node.Sources)
 	r, err := op.node.routeOf(s, o.Tenant)
-	if err != nil || !o.Selects(r.ID()) {
+	if err != nil {
 		return nil, err
+	}
+	if !o.Selects(r.ID()) {
+		s.group = &Group{route: r}
+		return s, nil
 	}
 	if err := remote.ReadRules(ctx); err != nil {
 		return nil, err
@@ -188,25 +193,39 @@ func (op *opener) open(ctx context.Context, endpoint fetch.Endpoint) (*Server, e
 
 // add moves an opened server into the group of its replicas, unless that group already has it under another URL.
 func (op *opener) add(ctx context.Context, s *Server) error {
+	if !op.options.Selects(s.group.ID()) {
+		// Its URL may be meant for a server of a selected group. A failure concerns only the other group.
+		_, _ = op.recordIfRepeated(ctx, s, op.unselected)
+		op.unselected = append(op.unselected, s)
+		return nil
+	}
 	g := op.find(s.group.ID())
 	if g == nil {
 		op.groups = append(op.groups, s.group)
 		return nil
 	}
-	for _, other := range g.Servers {
-		isSame, err := s.isSameAs(ctx, other)
-		if err != nil {
-			return err
-		}
-		if isSame {
-			reason := hostOf(s.URL) + " led to the same server as " + hostOf(other.URL)
-			op.repeated = append(op.repeated, UnreadServer{URL: config.ShowURL(s.URL), Reason: reason})
-			return nil
-		}
+	if isRepeated, err := op.recordIfRepeated(ctx, s, g.Servers); isRepeated || err != nil {
+		return err
 	}
 	s.group = g
 	g.Servers = append(g.Servers, s)
 	return nil
+}
+
+// recordIfRepeated reports whether s is one of the servers that are already read, and if so records its URL.
+func (op *opener) recordIfRepeated(ctx context.Context, s *Server, read []*Server) (bool, error) {
+	for _, other := range read {
+		isSame, err := s.isSameAs(ctx, other)
+		if err != nil {
+			return false, err
+		}
+		if isSame {
+			reason := hostOf(s.URL) + " led to the same server as " + hostOf(other.URL)
+			op.repeated = append(op.repeated, UnreadServer{URL: config.ShowURL(s.URL), Reason: reason})
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 // find returns the group with this ID, or nil if none of its servers was read.

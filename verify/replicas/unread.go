@@ -14,8 +14,8 @@ import (
 // KnownGroup is what the cluster knows of a group's servers.
 type KnownGroup struct {
 	Sending, Silent []string // the names of its sources
-	// HasHadReplicas is set if the group has ever had a standby or a switchover. `source forget` does not clear it.
-	HasHadReplicas bool
+	// HasForgottenReplica is set if the group has had a standby or a switchover, and a source that is no longer listed.
+	HasForgottenReplica bool
 }
 
 func (k KnownGroup) sources() []string { return slices.Concat(k.Sending, k.Silent) }
@@ -150,8 +150,8 @@ func (op *opener) hasAllSelected(failed int) bool {
 // server of each source that the cluster knows in it, including the silent ones. failed is the number of URLs that were
 // tried in vain.
 //
-// After `source forget`, the survivor of a pair looks like a complete group. So a single server is enough only if it
-// has never had a replica, and if other groups have a source for each other server, and a silent one for each that
+// After `source forget`, the survivor of a pair looks like a complete group. So a single server is enough only if no
+// replica was forgotten, and if other groups have a source for each other server, and a silent one for each that
 // has failed.
 func (op *opener) hasAllServers(g *Group, failed int) bool {
 	o := op.options
@@ -167,5 +167,5 @@ func (op *opener) hasAllServers(g *Group, failed int) bool {
 		sources += len(known.sources())
 		silent += len(known.Silent)
 	}
-	return !own.HasHadReplicas && silent >= failed && sources >= max(len(o.Servers), len(o.Configured))
+	return !own.HasForgottenReplica && silent >= failed && sources >= max(len(o.Servers), len(o.Configured))
 }
