@@ -48,12 +48,14 @@ func (t *task) begin() (r *payload.Request) {
 	return r
 }
 
-// waiting returns the size of the task's request, and reports whether the task has not started yet, so that pieces can
-// still be added.
+// waiting returns the size of the task's request if the task has not started yet, so that pieces can still be added.
 func (t *task) waiting() (size payload.Size, isWaiting bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.size, t.request != nil
+	if t.request == nil {
+		return payload.Size{}, false
+	}
+	return t.size, true
 }
 
 // awaitTasks waits until tasks have ended, and returns the first error of one.

@@ -53,10 +53,6 @@ const (
 	// A destination is behind if a batch has waited for behindTime and more than behindEntries entries follow it, or if
 	// 16 times as many follow it. After behindAfter full stretches in a row, it counts as persistently behind.
 	behindEntries, behindTime, behindAfter = 64, time.Second, 8
-	// A batch that has waited for outageAge follows an outage, so that its series have further samples in the log.
-	outageAge = 15 * time.Second
-	// Delivery has stalled if no task has ended for stallMin, and for stallFactor times the slowest recent request.
-	stallMin, stallFactor = 2 * time.Second, 2
 	// From this average size on, sending each batch in its own request is cheaper than decoding and joining them.
 	unreadBytesMin = 32 << 10
 	checkInterval  = 250 * time.Millisecond
@@ -346,20 +342,37 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 	if left := p.Deadline - max(age, 0); left > 0 && time.Now().After(p.HurryUntil) {
 		next.due = time.After(left)
 	}
+	s := &next.situation
+	*s = situation{
+		age: age, following: limit - first.Index, followsFull: p.fullInRow > 0, hasDeadline: next.due != nil,
+		isReadEarly: p.isEarly(int(p.unfinished.Load())), isNewestFirst: p.IsNewestFirst,
+	}
+	c := &comparison{observe: func() situation { return p.observe(*s, first.Group.Tenant, int(p.unfinished.Load())) }}
+	c.begin()
 	following, hasWaited := limit-first.Index, age.Abs() > behindTime
 	next.isBehind = following > 16*behindEntries || hasWaited && following > behindEntries || p.fullInRow > 0 && following > 2
-	next.isBehind = next.isBehind || p.isEarly(int(p.unfinished.Load()))
-	isOnlyOutage := !next.isBehind && p.isInOutage(ctx, age, following) && p.mayLeaveInLog()
+	next.isBehind = next.isBehind || s.isReadEarly
+	isOnlyOutage := !next.isBehind && p.isInOutage(ctx, c, age, following) && p.mayLeaveInLog()
 	next.isBehind = next.isBehind || isOnlyOutage
 	isLearning := func() bool {
 		_, isOpen := p.Repeats.Span(first.Group.Tenant)
 		return next.isBehind && isOpen && !p.Pace.IsQuick()
 	}
-	if isLearning() {
+	wants := isLearning()
+	if ctx.Err() == nil {
+		c.check("a backlog", func(m mode) bool {
+			return m.isBacklog() == next.isBehind && m.testsRepeats == wants && m.action != awaitResponse
+		})
+	}
+	if wants {
 		p.Repeats.Want(first.Group.Tenant, p.Lane)
 	}
+	s.isBacklog = next.isBehind
 	if next.isBehind {
-		err = p.waitUntil(ctx, func(bytes int) bool {
+		err = p.waitUntil(ctx, func(int) (reads bool) {
+			c.begin()
+			defer c.check("waiting", func(m mode) bool { return m.waits() != reads && m.isBacklog() == next.isBehind })
+			bytes := int(p.unfinished.Load())
 			if isOnlyOutage && !p.mayLeaveInLog() {
 				next.isBehind = false
 				return true
@@ -372,6 +385,7 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 	}
 	next.bytesMax = int64(p.Share.partOf(min(p.Pace.BytesInFlight(), stretchBytesMax)))
 	next.isQuick = p.Pace.IsQuick()
+	s.isBacklog, s.isFastLink, s.hasBegun = next.isBehind, next.isQuick, true
 	if isLearning() {
 		next.bytesMax, next.lead = next.bytesMax/4, learningLead
 	}
@@ -381,11 +395,28 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 	return err
 }
 
+// observe adds the present state of the lane to a situation.
+func (p *planner) observe(s situation, tenant string, unfinished int) situation {
+	s.isFailing, s.isAccepting = p.Health.IsFailing(), p.Health.IsAccepting()
+	s.isTenantRefused = p.Health.Report().IsAboutTenant
+	s.isFastLink = p.Pace.IsQuick()
+	s.hasSeveralGroups = p.Log.State.HasSeveralGroups()
+	s.unfinished, s.inFlight = unfinished, p.Pace.BytesInFlight()
+	s.sinceProgress, s.slowest = time.Since(*p.progressed.Load()), p.Pace.Slowest()
+	s.repeatSpan, s.mayTestRepeats = p.Repeats.Span(tenant)
+	return s
+}
+
 // isInOutage reports whether a batch belongs to the backlog of an outage, even one that is too short to fill many
 // entries. It waits for the outcome of a stall. That may be only a slow response, which must not cause a test of
 // repeats, because a storage without a window counts that test as a refused sample.
-func (p *planner) isInOutage(ctx context.Context, age time.Duration, following uint64) bool {
-	err := p.waitUntil(ctx, func(int) bool { return !p.isStalled() || p.Health.IsFailing() || !p.mayLeaveInLog() })
+func (p *planner) isInOutage(ctx context.Context, c *comparison, age time.Duration, following uint64) bool {
+	err := p.waitUntil(ctx, func(int) bool {
+		c.begin()
+		isKnown := !p.isStalled() || p.Health.IsFailing() || !p.mayLeaveInLog()
+		c.check("a stall", func(m mode) bool { return (m.action != awaitResponse) == isKnown })
+		return isKnown
+	})
 	isFailing := p.Health.IsFailing() && p.unfinished.Load() > unreadBytesMin
 	return err == nil && (isFailing || age > outageAge && following > 2)
 }
@@ -519,7 +550,14 @@ func (p *planner) recordProgress() {
 func (p *planner) placePlain(next *stretch, plan *plan) {
 	shares := map[fsm.GroupID]sharing{}
 	for id, part := range next.groups {
+		c := &comparison{observe: func() situation { return p.observePlain(next, id, plan) }}
+		c.begin()
 		shares[id] = p.sharingOf(id, part, next, plan)
+		c.check("joining", func(m mode) bool {
+			isJoined := shares[id] == sharesWithinRequest
+			return isJoined == (m.action == join) && (!isJoined || m.span == part.joinedSpan) &&
+				(shares[id] == sharesWithAll) == (m.action == sendInTurn)
+		})
 	}
 	for _, one := range next.plain {
 		id := one.Account.Group
@@ -538,6 +576,21 @@ func (p *planner) placePlain(next *stretch, plan *plan) {
 			plan.place(protocol, shares[id], one)
 		}
 	}
+}
+
+// observePlain returns the situation of a group's plain batches, once the stretch has all of them.
+func (p *planner) observePlain(next *stretch, id fsm.GroupID, plan *plan) situation {
+	s := next.situation
+	s.repeatSpan, s.mayTestRepeats = p.Repeats.Span(id.Tenant)
+	s.plain, s.isFull = next.groups[id].plainBatches, next.isFull
+	s.slowest, s.ageLimit = p.Pace.Slowest(), p.Filter.AgeLimit
+	var waiting payload.Size
+	if earlier := plan.earlierTask(id); earlier != nil {
+		s.hasUnfinished = true
+		waiting, s.hasWaiting = earlier.waiting()
+	}
+	s.fitsRequest = s.plain.size.Plus(waiting).Fits(plan.limit)
+	return s
 }
 
 // sharingOf chooses how the requests with a group's plain batches are kept in order. Every choice is correct, so only
@@ -559,7 +612,7 @@ func (p *planner) sharingOf(id fsm.GroupID, part *groupPart, next *stretch, plan
 		}
 	}
 	switch {
-	case part.batches == 0:
+	case part.count == 0:
 	case allowed > 0 && (next.isQuick || !next.isFull && span <= allowed && size.Fits(plan.limit)):
 		part.joinedSpan = allowed
 		if p.Filter.AgeLimit > 0 { // what it drops leaves the log only with the rest of its task
@@ -576,13 +629,13 @@ func (p *planner) sharingOf(id fsm.GroupID, part *groupPart, next *stretch, plan
 // isCheaperUndecoded reports whether sending a group's batches one after another is cheaper than decoding and joining
 // them.
 func (p *planner) isCheaperUndecoded(part *groupPart) bool {
-	if part.batches == 1 {
+	if part.count == 1 {
 		return true
 	}
 	// They must all be delivered before the next stretch is planned.
-	if slowest := p.Pace.Slowest(); slowest == 0 || slowest >= Linger/time.Duration(part.batches) {
+	if slowest := p.Pace.Slowest(); slowest == 0 || slowest >= Linger/time.Duration(part.count) {
 		return false
 	}
 	// Batches that span a second may be several scrapes, which need a request each anyway.
-	return part.timeSpan() >= time.Second || part.size.Stored >= part.batches*unreadBytesMin
+	return part.timeSpan() >= time.Second || part.size.Stored >= part.count*unreadBytesMin
 }

@@ -38,6 +38,8 @@ type stretch struct {
 	// delaysRefill is set if a refill's batch cannot be sent before this stretch, which then ignores its deadline.
 	delaysRefill bool
 
+	situation situation // in which the planner has begun to read it
+
 	after, to uint64
 	bytesMax  int64
 	isFull    bool  // it takes no more batches
@@ -66,12 +68,8 @@ type stretch struct {
 type groupPart struct {
 	protocol wire.Protocol
 
-	// These are for the batches with samples that are not regrouped.
-	batches        int
-	oldest, newest int64
-	isDecoded      bool // the series of one of them are known
-	size           payload.Size
-	joinedSpan     time.Duration // over how much time they may be joined
+	plainBatches
+	joinedSpan time.Duration // over how much time they may be joined
 
 	span      time.Duration // it is regrouped over at most this time; zero: not at all
 	first     int64         // time of the newest sample of its first batch
@@ -79,13 +77,20 @@ type groupPart struct {
 	account   *payload.Account // of all that is regrouped
 }
 
-// timeSpan returns the time from the oldest to the newest sample of the group's plain batches. It returns an hour if
-// that time is longer, or if there are no such batches.
-func (g *groupPart) timeSpan() time.Duration {
-	if g.batches == 0 || backlog.IsLater(g.newest, g.oldest, time.Hour) {
+// plainBatches sums up a group's batches with samples that are not regrouped.
+type plainBatches struct {
+	count          int
+	oldest, newest int64
+	isDecoded      bool // the series of one of them are known
+	size           payload.Size
+}
+
+// timeSpan returns the time from the oldest to the newest sample, but at most an hour.
+func (b plainBatches) timeSpan() time.Duration {
+	if backlog.IsLater(b.newest, b.oldest, time.Hour) {
 		return time.Hour
 	}
-	return time.Duration(g.newest-g.oldest) * time.Millisecond
+	return time.Duration(b.newest-b.oldest) * time.Millisecond
 }
 
 // isWorthSending reports whether a stretch that is not full may be started. Each stretch ends with a cursor command,
@@ -180,7 +185,17 @@ func (p *planner) addBatch(next *stretch, b *backlog.Batch) {
 func (p *planner) partOf(next *stretch, b *backlog.Batch) *groupPart {
 	part := next.groups[b.Group]
 	if part == nil {
-		part = &groupPart{protocol: p.Filter.ProtocolFor(b.Protocol), oldest: math.MaxInt64, newest: math.MinInt64, first: math.MinInt64}
+		part = &groupPart{protocol: p.Filter.ProtocolFor(b.Protocol), first: math.MinInt64}
+		part.oldest, part.newest = math.MaxInt64, math.MinInt64
+		wants := false
+		c := &comparison{observe: func() situation {
+			s := next.situation
+			s.repeatSpan, s.mayTestRepeats = p.Repeats.Span(b.Group.Tenant)
+			s.isResumed = next.window.isResumed()
+			s.isRegroupingPaused = !time.Now().After(p.regroupAgain) || p.Share.isOversubscribed()
+			return s
+		}}
+		c.begin()
 		if next.window.isResumed() {
 			part.span = stretchTimeMax
 		} else if next.isBehind || next.due != nil {
@@ -189,10 +204,11 @@ func (p *planner) partOf(next *stretch, b *backlog.Batch) *groupPart {
 			if savesBytes && time.Now().After(p.regroupAgain) && !p.Share.isOversubscribed() {
 				part.span = span
 			}
-			if isOpen {
+			if wants = isOpen; wants {
 				p.Repeats.Want(b.Group.Tenant, p.Lane)
 			}
 		}
+		c.check("regrouping", func(m mode) bool { return m.span == part.span && m.testsRepeats == wants })
 		next.groups[b.Group] = part
 	}
 	if part.first == math.MinInt64 {
@@ -228,7 +244,7 @@ func (p *planner) addPlainBatch(next *stretch, b *backlog.Batch, a *payload.Acco
 	if part := next.groups[b.Group]; one.Counts.Samples() > 0 {
 		part.oldest, part.newest = min(part.oldest, one.Counts.MinTime), max(part.newest, one.Counts.MaxTime)
 		part.isDecoded = part.isDecoded || one.Hashes != nil
-		part.batches, part.size = part.batches+1, part.size.Plus(one.Size())
+		part.count, part.size = part.count+1, part.size.Plus(one.Size())
 	}
 	return nil
 }
