@@ -75,7 +75,6 @@ const (
 	sharesNothing sharing = iota // the piece has only metadata
 	sharesItsSeries
 	sharesWithAll
-	sharesWithinRequest // like sharesWithAll, but may join their request, because the destination accepts repeats
 )
 
 // order knows which open tasks have which series, so that each series is delivered in the order of the log.

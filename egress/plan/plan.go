@@ -50,12 +50,9 @@ const (
 	lingerBusy = time.Second
 	// lookahead limits the bytes in planned requests, as a multiple of the bytes allowed in flight.
 	lookahead = 4
-	// A destination is behind if a batch has waited for behindTime and more than behindEntries entries follow it, or if
-	// 16 times as many follow it. After behindAfter full stretches in a row, it counts as persistently behind.
-	behindEntries, behindTime, behindAfter = 64, time.Second, 8
-	// From this average size on, sending each batch in its own request is cheaper than decoding and joining them.
-	unreadBytesMin = 32 << 10
-	checkInterval  = 250 * time.Millisecond
+	// After behindAfter full stretches in a row, a destination counts as persistently behind.
+	behindAfter   = 8
+	checkInterval = 250 * time.Millisecond
 )
 
 // ErrCursorMoved says that the cursor was removed, or that a new one was made further on.
@@ -330,63 +327,27 @@ func (p *planner) readBatches(ctx context.Context, next *stretch, limit, end uin
 	return nil, context.Cause(ctx)
 }
 
-// beginStretch sets the limits of a stretch from its first batch: due is the deadline, bytesMax the maximum weight, and
-// lead the sample time that it may cover. isBehind and isQuick later decide whether its batches are regrouped.
-//
-// If the destination is behind, it may first wait for earlier tasks, because batches that are planned too early cannot
-// be regrouped later. It waits while the destination accepts nothing, and while a test may soon show that it accepts
-// repeats (isLearning). In the second case the stretch is also kept small.
-func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlog.Batch, limit uint64) (err error) {
+// beginStretch waits until decide lets the planner read a stretch, and sets the limits of the stretch.
+func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlog.Batch, limit uint64) error {
 	p.Lanes.Refresh(ctx)
-	age := p.Now().Sub(time.UnixMilli(first.Time)) // negative after a clock was set back
-	if left := p.Deadline - max(age, 0); left > 0 && time.Now().After(p.HurryUntil) {
-		next.due = time.After(left)
-	}
 	s := &next.situation
-	*s = situation{
-		age: age, following: limit - first.Index, followsFull: p.fullInRow > 0, hasDeadline: next.due != nil,
-		isReadEarly: p.isEarly(int(p.unfinished.Load())), isNewestFirst: p.IsNewestFirst,
+	s.age, s.following = p.Now().Sub(time.UnixMilli(first.Time)), limit-first.Index
+	s.followsFull, s.isReadEarly = p.fullInRow > 0, p.isEarly(int(p.unfinished.Load()))
+	if left := p.Deadline - max(s.age, 0); left > 0 && time.Now().After(p.HurryUntil) {
+		next.due, s.hasDeadline = time.After(left), true
 	}
-	c := &comparison{observe: func() situation { return p.observe(*s, first.Group.Tenant, int(p.unfinished.Load())) }}
-	c.begin()
-	following, hasWaited := limit-first.Index, age.Abs() > behindTime
-	next.isBehind = following > 16*behindEntries || hasWaited && following > behindEntries || p.fullInRow > 0 && following > 2
-	next.isBehind = next.isBehind || s.isReadEarly
-	isOnlyOutage := !next.isBehind && p.isInOutage(ctx, c, age, following) && p.mayLeaveInLog()
-	next.isBehind = next.isBehind || isOnlyOutage
-	isLearning := func() bool {
-		_, isOpen := p.Repeats.Span(first.Group.Tenant)
-		return next.isBehind && isOpen && !p.Pace.IsQuick()
-	}
-	wants := isLearning()
-	if ctx.Err() == nil {
-		c.check("a backlog", func(m mode) bool {
-			return m.isBacklog() == next.isBehind && m.testsRepeats == wants && m.action != awaitResponse
-		})
-	}
-	if wants {
-		p.Repeats.Want(first.Group.Tenant, p.Lane)
-	}
-	s.isBacklog = next.isBehind
-	if next.isBehind {
-		err = p.waitUntil(ctx, func(int) (reads bool) {
-			c.begin()
-			defer c.check("waiting", func(m mode) bool { return m.waits() != reads && m.isBacklog() == next.isBehind })
-			bytes := int(p.unfinished.Load())
-			if isOnlyOutage && !p.mayLeaveInLog() {
-				next.isBehind = false
-				return true
-			}
-			if isOnlyOutage && p.isStalled() {
-				return false
-			}
-			return bytes == 0 || p.Health.IsAccepting() && (bytes <= p.Pace.BytesInFlight()/2 || !isLearning())
-		})
-	}
-	next.bytesMax = int64(p.Share.partOf(min(p.Pace.BytesInFlight(), stretchBytesMax)))
-	next.isQuick = p.Pace.IsQuick()
-	s.isBacklog, s.isFastLink, s.hasBegun = next.isBehind, next.isQuick, true
-	if isLearning() {
+	var m mode
+	err := p.waitUntil(ctx, func(unfinished int) bool {
+		p.observe(s, first, unfinished)
+		m = decide(*s)
+		if m.testsRepeats && !s.isBacklog {
+			p.Repeats.Want(first.Group.Tenant, p.Lane)
+		}
+		s.isBacklog, s.hasBegun = m.isBacklog(), !m.waits()
+		return s.hasBegun
+	})
+	next.bytesMax = int64(p.Share.partOf(min(s.inFlight, stretchBytesMax)))
+	if m.testsRepeats { // most of the backlog should be read after the test
 		next.bytesMax, next.lead = next.bytesMax/4, learningLead
 	}
 	if lead := p.LeadFor(first); lead > 0 {
@@ -395,47 +356,15 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 	return err
 }
 
-// observe adds the present state of the lane to a situation.
-func (p *planner) observe(s situation, tenant string, unfinished int) situation {
+// observe updates the facts that change while a stretch waits at its first batch.
+func (p *planner) observe(s *situation, first *backlog.Batch, unfinished int) {
 	s.isFailing, s.isAccepting = p.Health.IsFailing(), p.Health.IsAccepting()
 	s.isTenantRefused = p.Health.Report().IsAboutTenant
-	s.isFastLink = p.Pace.IsQuick()
+	s.isFastLink, s.isNewestFirst = p.Pace.IsQuick(), p.IsNewestFirst
 	s.hasSeveralGroups = p.Log.State.HasSeveralGroups()
 	s.unfinished, s.inFlight = unfinished, p.Pace.BytesInFlight()
 	s.sinceProgress, s.slowest = time.Since(*p.progressed.Load()), p.Pace.Slowest()
-	s.repeatSpan, s.mayTestRepeats = p.Repeats.Span(tenant)
-	return s
-}
-
-// isInOutage reports whether a batch belongs to the backlog of an outage, even one that is too short to fill many
-// entries. It waits for the outcome of a stall. That may be only a slow response, which must not cause a test of
-// repeats, because a storage without a window counts that test as a refused sample.
-func (p *planner) isInOutage(ctx context.Context, c *comparison, age time.Duration, following uint64) bool {
-	err := p.waitUntil(ctx, func(int) bool {
-		c.begin()
-		isKnown := !p.isStalled() || p.Health.IsFailing() || !p.mayLeaveInLog()
-		c.check("a stall", func(m mode) bool { return (m.action != awaitResponse) == isKnown })
-		return isKnown
-	})
-	isFailing := p.Health.IsFailing() && p.unfinished.Load() > unreadBytesMin
-	return err == nil && (isFailing || age > outageAge && following > 2)
-}
-
-// mayLeaveInLog reports whether the backlog may stay in the log during a short outage, because what is planned is
-// never regrouped. It is planned as usual:
-//   - with several groups, or if the last failure has refused or limited one, because only requests show which groups it
-//     accepts, and a new one must not wait behind the others;
-//   - with newest_first, so that live samples overtake the backlog no later.
-func (p *planner) mayLeaveInLog() bool {
-	isRefused := p.Health.Report().IsAboutTenant
-	return !isRefused && !p.Log.State.HasSeveralGroups() && !p.IsNewestFirst
-}
-
-// isStalled reports whether requests of some size have been without a response for much longer than usual. A link that
-// drops all packets causes the first error only after a whole scrape or more.
-func (p *planner) isStalled() bool {
-	usual := p.Pace.Slowest() // zero before the first response, for which a slow storage may take any time
-	return usual > 0 && p.unfinished.Load() > unreadBytesMin && time.Since(*p.progressed.Load()) > max(stallMin, stallFactor*usual)
+	s.repeatSpan, s.mayTestRepeats = p.Repeats.Span(first.Group.Tenant)
 }
 
 // startStretch waits until a stretch can no longer make earlier samples too old, and then builds and starts its tasks.
@@ -544,36 +473,30 @@ func (p *planner) recordProgress() {
 	p.progressed.Store(&now)
 }
 
-// placePlain assigns the pieces that are not regrouped to tasks. While the destination keeps up, it rarely decodes
-// them. For each group, sharingOf decides whether its pieces may be joined in one request, wait for all earlier tasks
-// of the group, or wait only for the tasks with the same series. A piece with only metadata waits for nothing.
+// placePlain assigns the pieces that are not regrouped to tasks, in the mode of their group. A piece with only metadata
+// waits for nothing.
 func (p *planner) placePlain(next *stretch, plan *plan) {
-	shares := map[fsm.GroupID]sharing{}
-	for id, part := range next.groups {
-		c := &comparison{observe: func() situation { return p.observePlain(next, id, plan) }}
-		c.begin()
-		shares[id] = p.sharingOf(id, part, next, plan)
-		c.check("joining", func(m mode) bool {
-			isJoined := shares[id] == sharesWithinRequest
-			return isJoined == (m.action == join) && (!isJoined || m.span == part.joinedSpan) &&
-				(shares[id] == sharesWithAll) == (m.action == sendInTurn)
-		})
+	modes := map[fsm.GroupID]mode{}
+	for id := range next.groups {
+		modes[id] = decide(p.observePlain(next, id, plan))
 	}
 	for _, one := range next.plain {
-		id := one.Account.Group
+		m, protocol := modes[one.Account.Group], next.groups[one.Account.Group].protocol
 		var err error
-		if shares[id] == sharesItsSeries && one.Hashes == nil {
-			one.Hashes, err = p.decoder.HashesOf(one.Body, next.groups[id].protocol)
+		if m.action != join && m.action != sendInTurn && one.Hashes == nil {
+			one.Hashes, err = p.decoder.HashesOf(one.Body, protocol)
 		}
-		switch protocol := next.groups[id].protocol; {
+		switch {
 		case err != nil:
 			one.Account.DropUnsendable(one.Counts.Samples(), err)
 		case one.Counts.Samples() == 0 && one.Counts.Exemplars == 0:
 			plan.place(protocol, sharesNothing, one)
-		case shares[id] == sharesWithinRequest:
-			plan.join(protocol, next.groups[id].joinedSpan, one)
+		case m.action == join:
+			plan.join(protocol, m.span, one)
+		case m.action == sendInTurn:
+			plan.place(protocol, sharesWithAll, one)
 		default:
-			plan.place(protocol, shares[id], one)
+			plan.place(protocol, sharesItsSeries, one)
 		}
 	}
 }
@@ -582,7 +505,7 @@ func (p *planner) placePlain(next *stretch, plan *plan) {
 func (p *planner) observePlain(next *stretch, id fsm.GroupID, plan *plan) situation {
 	s := next.situation
 	s.repeatSpan, s.mayTestRepeats = p.Repeats.Span(id.Tenant)
-	s.plain, s.isFull = next.groups[id].plainBatches, next.isFull
+	s.plain, s.isFull = next.groups[id].plain, next.isFull
 	s.slowest, s.ageLimit = p.Pace.Slowest(), p.Filter.AgeLimit
 	var waiting payload.Size
 	if earlier := plan.earlierTask(id); earlier != nil {
@@ -591,51 +514,4 @@ func (p *planner) observePlain(next *stretch, id fsm.GroupID, plan *plan) situat
 	}
 	s.fitsRequest = s.plain.size.Plus(waiting).Fits(plan.limit)
 	return s
-}
-
-// sharingOf chooses how the requests with a group's plain batches are kept in order. Every choice is correct, so only
-// cost decides. sharesWithinRequest joins the batches in one request without decoding, over at most part.joinedSpan of
-// sample time; the destination must accept repeats. sharesWithAll sends them one after another without decoding, if
-// that causes no delay. sharesItsSeries decodes them, so that each waits only for tasks with the same series.
-//
-// allowed is the sample time that one request may span, and isOpen says that a test may still allow more than zero.
-func (p *planner) sharingOf(id fsm.GroupID, part *groupPart, next *stretch, plan *plan) sharing {
-	span, size, earlier := part.timeSpan(), part.size, plan.earlierTask(id)
-	allowed, isOpen := p.Repeats.Span(id.Tenant)
-	if earlier != nil {
-		more, isWaiting := earlier.waiting()
-		if isWaiting {
-			size = size.Plus(more)
-		}
-		if isWaiting && isOpen && !next.isQuick { // round trips are the limit, so it is worth finding out
-			allowed = stretchTimeMax
-		}
-	}
-	switch {
-	case part.count == 0:
-	case allowed > 0 && (next.isQuick || !next.isFull && span <= allowed && size.Fits(plan.limit)):
-		part.joinedSpan = allowed
-		if p.Filter.AgeLimit > 0 { // what it drops leaves the log only with the rest of its task
-			part.joinedSpan = min(allowed, p.Filter.AgeLimit/10)
-		}
-		return sharesWithinRequest
-	case part.isDecoded, next.isFull, earlier != nil:
-	case p.isCheaperUndecoded(part):
-		return sharesWithAll
-	}
-	return sharesItsSeries
-}
-
-// isCheaperUndecoded reports whether sending a group's batches one after another is cheaper than decoding and joining
-// them.
-func (p *planner) isCheaperUndecoded(part *groupPart) bool {
-	if part.count == 1 {
-		return true
-	}
-	// They must all be delivered before the next stretch is planned.
-	if slowest := p.Pace.Slowest(); slowest == 0 || slowest >= Linger/time.Duration(part.count) {
-		return false
-	}
-	// Batches that span a second may be several scrapes, which need a request each anyway.
-	return part.timeSpan() >= time.Second || part.size.Stored >= part.count*unreadBytesMin
 }

@@ -43,8 +43,6 @@ type stretch struct {
 	after, to uint64
 	bytesMax  int64
 	isFull    bool  // it takes no more batches
-	isBehind  bool  // much of the log follows it
-	isQuick   bool  // the link is so fast that decoding would be the bottleneck
 	isLate    bool  // its batches are late ones, which a replay does not mix with the others
 	begin     int64 // the newest sample time at its beginning
 	until     int64 // no newer sample may be sent before it has ended
@@ -67,9 +65,7 @@ type stretch struct {
 // groupPart is what a stretch has of one group.
 type groupPart struct {
 	protocol wire.Protocol
-
-	plainBatches
-	joinedSpan time.Duration // over how much time they may be joined
+	plain    plainBatches
 
 	span      time.Duration // it is regrouped over at most this time; zero: not at all
 	first     int64         // time of the newest sample of its first batch
@@ -179,36 +175,21 @@ func (p *planner) addBatch(next *stretch, b *backlog.Batch) {
 	next.accounts, next.weight = append(next.accounts, a), next.weight+batchWeightMin
 }
 
-// partOf returns the stretch's groupPart for b's group. At the group's first batch it creates the part, and decides
-// whether to regroup: that pays if the link keeps the destination behind, or if the stretch waits for a deadline. The
-// part's span is the most sample time over which the group is regrouped, or zero if it is not.
+// partOf returns the stretch's groupPart for b's group. At the group's first batch it creates the part, and asks decide
+// whether to regroup.
 func (p *planner) partOf(next *stretch, b *backlog.Batch) *groupPart {
 	part := next.groups[b.Group]
 	if part == nil {
-		part = &groupPart{protocol: p.Filter.ProtocolFor(b.Protocol), first: math.MinInt64}
-		part.oldest, part.newest = math.MaxInt64, math.MinInt64
-		wants := false
-		c := &comparison{observe: func() situation {
-			s := next.situation
-			s.repeatSpan, s.mayTestRepeats = p.Repeats.Span(b.Group.Tenant)
-			s.isResumed = next.window.isResumed()
-			s.isRegroupingPaused = !time.Now().After(p.regroupAgain) || p.Share.isOversubscribed()
-			return s
-		}}
-		c.begin()
-		if next.window.isResumed() {
-			part.span = stretchTimeMax
-		} else if next.isBehind || next.due != nil {
-			span, isOpen := p.Repeats.Span(b.Group.Tenant)
-			savesBytes := !next.isQuick || next.due != nil
-			if savesBytes && time.Now().After(p.regroupAgain) && !p.Share.isOversubscribed() {
-				part.span = span
-			}
-			if wants = isOpen; wants {
-				p.Repeats.Want(b.Group.Tenant, p.Lane)
-			}
+		s := next.situation
+		s.repeatSpan, s.mayTestRepeats = p.Repeats.Span(b.Group.Tenant)
+		s.isResumed = next.window.isResumed()
+		s.isRegroupingPaused = !time.Now().After(p.regroupAgain) || p.Share.isOversubscribed()
+		m := decide(s)
+		if m.testsRepeats {
+			p.Repeats.Want(b.Group.Tenant, p.Lane)
 		}
-		c.check("regrouping", func(m mode) bool { return m.span == part.span && m.testsRepeats == wants })
+		part = &groupPart{protocol: p.Filter.ProtocolFor(b.Protocol), span: m.span, first: math.MinInt64}
+		part.plain = plainBatches{oldest: math.MaxInt64, newest: math.MinInt64}
 		next.groups[b.Group] = part
 	}
 	if part.first == math.MinInt64 {
@@ -218,14 +199,12 @@ func (p *planner) partOf(next *stretch, b *backlog.Batch) *groupPart {
 }
 
 // addPlainBatch adds a batch to the stretch as one piece, without regrouping it. It decodes the batch only if the body
-// must be changed, or if the link is not quick and the batch is part of a backlog, because the batch's series are then
-// needed later anyway. It adds the piece's times and size to the totals of its group, from which sharingOf decides how
-// the group's requests are kept in order.
+// must be changed, or if it is part of a backlog on a link that is not fast, because its series are then needed anyway.
 func (p *planner) addPlainBatch(next *stretch, b *backlog.Batch, a *payload.Account) (err error) {
-	one := payload.Piece{Account: a}
+	one, s := payload.Piece{Account: a}, &next.situation
 	// With a witness, live batches are in columns. Batch.Snappy would make their requests up to 50 % larger.
-	isLiveColumns := b.IsColumns() && !next.isBehind
-	if (next.isBehind || b.IsZstd()) && !next.isQuick || isLiveColumns || p.decoder.MustDecode(b) {
+	isLiveColumns := b.IsColumns() && !s.isBacklog
+	if (s.isBacklog || b.IsZstd()) && !s.isFastLink || isLiveColumns || p.decoder.MustDecode(b) {
 		a.Tally, err = p.decoder.Decode(b)
 		one.Part, one.Hashes = p.decoder.Compress(b), p.decoder.Hashes()
 		a.Damage = p.decoder.Damage
@@ -241,10 +220,10 @@ func (p *planner) addPlainBatch(next *stretch, b *backlog.Batch, a *payload.Acco
 	}
 	next.plain, next.weight = append(next.plain, one), next.weight+int64(one.Size().Stored)
 	next.samples += one.Counts.Samples()
-	if part := next.groups[b.Group]; one.Counts.Samples() > 0 {
-		part.oldest, part.newest = min(part.oldest, one.Counts.MinTime), max(part.newest, one.Counts.MaxTime)
-		part.isDecoded = part.isDecoded || one.Hashes != nil
-		part.count, part.size = part.count+1, part.size.Plus(one.Size())
+	if sum := &next.groups[b.Group].plain; one.Counts.Samples() > 0 {
+		sum.oldest, sum.newest = min(sum.oldest, one.Counts.MinTime), max(sum.newest, one.Counts.MaxTime)
+		sum.isDecoded = sum.isDecoded || one.Hashes != nil
+		sum.count, sum.size = sum.count+1, sum.size.Plus(one.Size())
 	}
 	return nil
 }
