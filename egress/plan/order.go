@@ -11,6 +11,7 @@ import (
 
 	"github.com/highlander-io/highlander/egress/backlog"
 	"github.com/highlander-io/highlander/egress/cursor"
+	"github.com/highlander-io/highlander/egress/flow"
 	"github.com/highlander-io/highlander/egress/payload"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/internal/wire"
@@ -79,11 +80,11 @@ const (
 
 // order knows which open tasks have which series, so that each series is delivered in the order of the log.
 type order struct {
-	numbers   uint32
-	open      map[uint32]*task
-	series    lastTasks
-	groups    map[fsm.GroupID]*groupOrder
-	hasFailed func(fsm.GroupID) bool // reports whether a group's latest request has failed
+	numbers uint32
+	open    map[uint32]*task
+	series  lastTasks
+	groups  map[fsm.GroupID]*groupOrder
+	health  *flow.Health
 }
 
 // groupOrder has the open tasks of a group.
@@ -160,7 +161,7 @@ func (p *plan) owns(t *task) bool { return t.number-p.first < uint32(len(p.tasks
 func (p *plan) place(protocol wire.Protocol, shares sharing, piece payload.Piece) *task {
 	id := piece.Account.Group
 	slot := planSlot{tenant: id.Tenant, protocol: protocol, isMetadata: shares == sharesNothing, isRegrouped: piece.IsRegrouped}
-	slot.hasFailed = p.hasFailed(id)
+	slot.hasFailed = p.health.HasFailed(id)
 	if slot.isMetadata {
 		return p.addToSlot(slot, piece)
 	}

@@ -70,33 +70,34 @@ type Deps struct {
 	Share            *Share
 	Budget           *Budget
 	Committer        *cursor.Committer
-	Now              func() time.Time
 	OutOfOrderWindow time.Duration // zero: not known
 	Deadline         time.Duration // how long the first batch of a stretch waits for more
 	FullBatch        uint64        // this many samples are sent before the deadline; zero: all wait
 	IsNewestFirst    bool          // the destination has newest_first
 	// HurryUntil is the time up to which no batch waits for the deadline.
 	HurryUntil time.Time
-	// IsSparing reports whether it pays to wait longer for fewer requests: each planned request is currently sent as
-	// two, or the operator has chosen zstd, which compresses large requests better.
-	IsSparing func() bool
-	// MayOvertake reports whether new samples can overtake a backlog. If so, no tenant needs its own cursor to get
-	// ahead.
-	MayOvertake func() bool
-	// MayReorder reports whether a request may be sent before earlier ones with the same series. It may be nil.
-	MayReorder func() bool
-	// LeadFor returns the most sample time that a stretch starting with first may span, or zero for no limit.
-	LeadFor func(first *backlog.Batch) time.Duration
-	// AwaitOvertaken waits until samples up to a time cannot make an overtaken one too old.
-	AwaitOvertaken func(ctx context.Context, newest int64) error
-	// AwaitEarlier waits until the other lanes have delivered the group's batches that precede a late batch in the log.
-	AwaitEarlier func(ctx context.Context, late *payload.Account) error
-	// AgeFloor returns the time up to which the destination refuses a group's samples as too old. It may be nil.
+	// Allowances returns what the destination allows at present.
+	Allowances func() Allowances
+	// MaxSpan returns the most sample time that a stretch starting with first may span, or zero for no limit.
+	MaxSpan func(first *backlog.Batch) time.Duration
+	// AwaitLanes waits until the accounts, with samples up to the time newest, cannot make the storage refuse samples
+	// that other lanes still have to deliver.
+	AwaitLanes func(ctx context.Context, accounts []*payload.Account, newest int64) error
+	// AgeFloor returns the time up to which the destination refuses a group's samples as too old.
 	AgeFloor func(fsm.GroupID) int64
 	// Offer sends a request until each of its samples has an outcome, and returns how many were delivered. It runs in
 	// Tasks.
 	Offer func(context.Context, *payload.Request) (delivered uint64, err error)
 	Tasks *errgroup.Group
+}
+
+// Allowances are the liberties that the planner may take with a destination.
+type Allowances struct {
+	// MayWaitLonger is set if fewer requests are worth a longer delay: each planned request is currently sent as two,
+	// or the operator has chosen zstd, which compresses large requests better.
+	MayWaitLonger bool
+	MayOvertake   bool // new samples can overtake a backlog, so no tenant needs its own cursor to get ahead
+	MayReorder    bool // a request may be sent before earlier ones with the same series
 }
 
 // planner stays a few seconds of sending ahead of the destination.
@@ -151,7 +152,7 @@ func (z *repeatZone) covers(b *backlog.Batch) bool {
 func Run(ctx context.Context, d Deps, at uint64) error {
 	p := &planner{
 		Deps: d, reader: d.Log.Open(d.Lane, at), decoder: d.Filter.NewDecoder(), ended: make(chan struct{}, 1),
-		order:  &order{open: map[uint32]*task{}, groups: map[fsm.GroupID]*groupOrder{}, hasFailed: d.Health.HasFailed},
+		order:  &order{open: map[uint32]*task{}, groups: map[fsm.GroupID]*groupOrder{}, health: d.Health},
 		newest: math.MinInt64, repeatZone: repeatZone{upTo: d.Log.State.Applied(), begin: math.MinInt64},
 	}
 	defer p.reader.Close()
@@ -230,7 +231,7 @@ func (p *planner) waitUntil(ctx context.Context, holds func(bytes int) bool) err
 
 // readStretch fills a stretch until it is full or has waited long enough for more batches: until the deadline if there
 // is one (next.due), and otherwise for Linger, or up to lingerBusy while requests are unfinished. A busy destination
-// thus gets large requests, and an idle one gets short delays. IsSparing asks for the longer wait in any case. A window
+// thus gets large requests, and an idle one gets short delays. MayWaitLonger asks for the longer wait in any case. A window
 // without a deadline does not wait.
 func (p *planner) readStretch(ctx context.Context, next *stretch) error {
 	var lingered, overdue <-chan time.Time
@@ -248,7 +249,7 @@ func (p *planner) readStretch(ctx context.Context, next *stretch) error {
 			return nil
 		case overdue == nil && next.isWorthSending():
 			overdue = time.After(lingerBusy)
-			if !p.IsSparing() {
+			if !p.Allowances().MayWaitLonger {
 				lingered = time.After(Linger)
 			}
 		}
@@ -331,7 +332,7 @@ func (p *planner) readBatches(ctx context.Context, next *stretch, limit, end uin
 func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlog.Batch, limit uint64) error {
 	p.Lanes.Refresh(ctx)
 	s := &next.situation
-	s.age, s.following = p.Now().Sub(time.UnixMilli(first.Time)), limit-first.Index
+	s.age, s.following = p.Filter.Clock.Now().Sub(time.UnixMilli(first.Time)), limit-first.Index
 	s.followsFull, s.isReadEarly = p.fullInRow > 0, p.isEarly(int(p.unfinished.Load()))
 	if left := p.Deadline - max(s.age, 0); left > 0 && time.Now().After(p.HurryUntil) {
 		next.due, s.hasDeadline = time.After(left), true
@@ -350,7 +351,7 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 	if m.testsRepeats { // most of the backlog should be read after the test
 		next.bytesMax, next.lead = next.bytesMax/4, learningLead
 	}
-	if lead := p.LeadFor(first); lead > 0 {
+	if lead := p.MaxSpan(first); lead > 0 {
 		next.lead = min(next.lead, lead)
 	}
 	return err
@@ -375,7 +376,7 @@ func (p *planner) startStretch(ctx context.Context, next *stretch) error {
 	if !next.isFull || next.due != nil {
 		p.fullInRow = 0
 	}
-	if (p.fullInRow >= behindAfter || next.window != nil && p.fullInRow > 2) && !p.MayOvertake() {
+	if (p.fullInRow >= behindAfter || next.window != nil && p.fullInRow > 2) && !p.Allowances().MayOvertake {
 		if id, isFound := p.Lanes.DominantTenant(next.accounts); isFound {
 			// Let a failing group get its own cursor first. In its tenant's lane it would hold up the tenant's other
 			// groups.
@@ -412,8 +413,7 @@ func (p *planner) startStretch(ctx context.Context, next *stretch) error {
 
 // awaitTurn blocks until a stretch can be sent without making the storage refuse older samples that are still on their
 // way. It waits for each earlier stretch whose limit on newer sample times (until) is exceeded, and then for other
-// lanes: a late batch waits for its group's earlier batches, and the common lane for overtaken parts and lagging
-// isolated lanes.
+// lanes.
 func (p *planner) awaitTurn(ctx context.Context, next *stretch) error {
 	p.open = slices.DeleteFunc(p.open, func(o openStretch) bool { return !slices.ContainsFunc(o.tasks, (*task).IsOpen) })
 	for _, o := range p.open {
@@ -424,19 +424,10 @@ func (p *planner) awaitTurn(ctx context.Context, next *stretch) error {
 			return err
 		}
 	}
-	if p.Lane.Purpose == fsm.OfLate {
-		for _, a := range next.accounts {
-			if err := p.AwaitEarlier(ctx, a); err != nil {
-				return err
-			}
-		}
+	if err := p.AwaitLanes(ctx, next.accounts, p.newest); err != nil {
+		return err
 	}
-	if p.Lane.IsCommon() {
-		if err := p.AwaitOvertaken(ctx, p.newest); err != nil {
-			return err
-		}
-	}
-	if !backlog.IsLater(p.Now().UnixMilli(), next.begin, stretchTimeMax) { // live samples never wait for a lane
+	if !backlog.IsLater(p.Filter.Clock.Now().UnixMilli(), next.begin, stretchTimeMax) { // live samples never wait
 		return nil
 	}
 	return p.Lanes.AwaitLaggingLanes(ctx, cursor.Advance{
@@ -447,7 +438,7 @@ func (p *planner) awaitTurn(ctx context.Context, next *stretch) error {
 // runTask waits for the tasks that t must follow, and then sends its request, unless one of them has failed. It
 // publishes the result by closing t.Done, and wakes the planner, which may now have room to plan more.
 func (p *planner) runTask(ctx context.Context, t *task) error {
-	if p.MayReorder != nil && p.MayReorder() {
+	if p.Allowances().MayReorder {
 		t.after = nil
 	}
 	t.Err, t.after = awaitTasks(ctx, t.after), nil

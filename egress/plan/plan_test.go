@@ -3,6 +3,7 @@ package plan_test
 import (
 	"context"
 	"log/slog"
+	"math"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -36,16 +37,16 @@ type session struct {
 func newSession(t *testing.T) *session {
 	s := &session{Log: fixture.NewLog(t), released: make(chan struct{})}
 	s.deps = plan.Deps{
-		Log: s.Log.Log, Lane: backlog.CommonLane(fixture.Destination), Filter: s.Filter(), Now: time.Now,
-		Pace:           flow.NewPace(flow.Limits{Samples: 100_000, Bytes: 1 << 20, Shards: 16}),
-		Health:         flow.NewHealth(slog.New(slog.DiscardHandler), time.Now, flow.NewEvidence()),
-		Repeats:        &probe.Repeats{IsConfigured: true},
-		Budget:         &plan.Budget{},
-		IsSparing:      func() bool { return false },
-		MayOvertake:    func() bool { return false },
-		LeadFor:        func(*backlog.Batch) time.Duration { return 0 },
-		AwaitOvertaken: func(context.Context, int64) error { return nil },
-		Offer:          s.offer,
+		Log: s.Log.Log, Lane: backlog.CommonLane(fixture.Destination), Filter: s.Filter(),
+		Pace:       flow.NewPace(flow.Limits{Samples: 100_000, Bytes: 1 << 20, Shards: 16}),
+		Health:     flow.NewHealth(slog.New(slog.DiscardHandler), time.Now, flow.NewEvidence()),
+		Repeats:    &probe.Repeats{IsConfigured: true},
+		Budget:     &plan.Budget{},
+		Allowances: func() plan.Allowances { return plan.Allowances{} },
+		MaxSpan:    func(*backlog.Batch) time.Duration { return 0 },
+		AwaitLanes: func(context.Context, []*payload.Account, int64) error { return nil },
+		AgeFloor:   func(fsm.GroupID) int64 { return math.MinInt64 },
+		Offer:      s.offer,
 	}
 	return s
 }

@@ -160,7 +160,7 @@ func (p *planner) addBatch(next *stretch, b *backlog.Batch) {
 	case p.Lanes.Takes(a):
 	case newest < p.Filter.OldestAllowed():
 		a.Tally.Drop(p.Filter.AgeReason(), a.Backlog.Samples)
-	case p.AgeFloor != nil && newest <= p.AgeFloor(b.Group):
+	case newest <= p.AgeFloor(b.Group):
 		a.Tally.Drop(fsm.DroppedTooOld, a.Backlog.Samples)
 	case p.partOf(next, b).span > 0:
 		if err = p.regroupBatch(next, b, a); err == nil {
