@@ -36,7 +36,7 @@
 //     hashes, to hold different series. Only newest_first changes that, see EGR-13.
 //   - EGR-4: the lease is checked immediately before each send and after a wait for a connection, and the end of
 //     leadership cancels the requests in flight.
-//   - EGR-5: what was sent and is not yet committed is at most cursor.UncommittedMax stored bytes, or two regrouped windows.
+//   - EGR-5: what was sent and is not yet committed is at most cursor.UncommittedMax stored bytes, or two regrouped ranges.
 //   - EGR-6: a cursor command applies only if its From is the cursor. One with an uncertain outcome is proposed again unchanged. A few
 //     entries that are no batches cause no cursor command. Otherwise each cursor command would cause the next one.
 //   - EGR-7: while a lane fails it sends one request at a time; beside requests that hang, one of each other group.

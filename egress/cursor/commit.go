@@ -26,7 +26,7 @@ const (
 	// UncommittedMax bounds the bytes in the log of the batches that are sent, or being sent, while the committed cursor
 	// has not passed them. They may be sent again after a change of leader.
 	UncommittedMax = 16 << 20
-	// recordEvery is how often the progress of a window is committed.
+	// recordEvery is how often the progress of a regrouped range is committed.
 	recordEvery = time.Second
 	// stretchesMax is how many calls of Add may wait for Run.
 	stretchesMax = 256
@@ -115,7 +115,7 @@ func (c *Committer) Run(ctx context.Context) error {
 			}
 		case <-record:
 			record = periodic.After(recordEvery)
-			c.recordWindows(ctx)
+			c.recordProgress(ctx)
 		case <-due:
 			err = c.commitOrAwaitEvidence(ctx)
 		case <-ctx.Done():
@@ -151,25 +151,25 @@ func (c *Committer) nextEnd() <-chan struct{} {
 }
 
 // commitLast commits the finished steps when a session stops. It then waits for the remaining requests of regrouped
-// windows, and records which of them were delivered.
+// regrouped ranges, and records which of them were delivered.
 func (c *Committer) commitLast(ctx context.Context) error {
 	err := c.commit(ctx)
 	for _, st := range c.waiting {
-		if st.Progress == nil { // only a regrouped window can be recorded in part
+		if st.Progress == nil { // only a regrouped range can be recorded in part
 			continue
 		}
 		for _, task := range st.Tasks {
 			_ = task.Await(ctx) // the session has the error
 		}
 	}
-	c.recordWindows(ctx)
+	c.recordProgress(ctx)
 	return err
 }
 
-// recordWindows commits which series of the waiting windows are delivered, so that the next leader resends only the
-// requests in flight. A failure is only logged, because it just makes the next leader resend more. Nothing is recorded
-// while the log is short of space.
-func (c *Committer) recordWindows(ctx context.Context) {
+// recordProgress commits which series of the waiting regrouped ranges are delivered, so that the next leader resends
+// only the requests in flight. A failure is only logged, because it just makes the next leader resend more. Nothing is
+// recorded while the log is short of space.
+func (c *Committer) recordProgress(ctx context.Context) {
 	if c.raft.HasLittleRoom() {
 		return
 	}
@@ -186,7 +186,7 @@ func (c *Committer) recordWindows(ctx context.Context) {
 			Window: st.Progress.Record, Time: c.raft.Now().UnixMilli(),
 		})
 		if err != nil {
-			c.raft.Logger.Debug("cannot record the progress of a window; the next leader may send more of it again", "err", err)
+			c.raft.Logger.Debug("cannot record the progress of a regrouped range; the next leader may send more of it again", "err", err)
 		}
 	}
 }

@@ -364,7 +364,7 @@ func (l *loss) isEndedBy(a *payload.Account, lost fsm.Period, cause string) bool
 	if l.cause == outOfOrder {
 		return l.series.isGroupAccepted()
 	}
-	// Of a regrouped window, only the beginning may have been too old.
+	// Of a regrouped range, only the beginning may have been too old.
 	return cause == "" || lost.To < a.Period.To
 }
 

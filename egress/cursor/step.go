@@ -1,5 +1,5 @@
 // Package cursor writes the progress of a delivery to the log: cursor commands, dead letters, gaps, and the progress of
-// regrouped windows. It also tracks which tenants and groups have their own cursor.
+// regrouped ranges. It also tracks which tenants and groups have their own cursor.
 //
 // The planner hands Steps to a Committer. Each step has payload.Accounts, which record the outcomes of its samples. The
 // committer advances the cursor once the step's requests have finished.
@@ -34,7 +34,7 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Step is a part of the log that the cursor passes as a unit: one batch or one regrouped window, plus the adjacent
+// Step is a part of the log that the cursor passes as a unit: one batch or one regrouped range, plus the adjacent
 // entries without samples. It covers the index range (After, To].
 type Step struct {
 	After, To uint64
@@ -71,20 +71,20 @@ func (t *Task) Await(ctx context.Context) error {
 	}
 }
 
-// Progress says which series of a regrouped window are delivered.
+// Progress says which series of a regrouped range are delivered.
 type Progress struct {
 	Record  fsm.Window // what is recorded; at first, what an earlier leader has recorded
 	Carried []Carried
 }
 
-// Carried maps a range of a window's series to the task that sends it. Task is nil if an earlier leader delivered them.
+// Carried maps some series of a regrouped range to their task, which is nil if an earlier leader delivered them.
 type Carried struct {
 	fsm.SeriesRange
 	Task *Task
 }
 
-// isDelivered reports whether this range of a regrouped window's series is delivered: either by an earlier leader, in
-// which case it has no task, or by a request whose samples the destination has all confirmed.
+// isDelivered reports whether the series are delivered: either by an earlier leader, in which case they have no task,
+// or by a request whose samples the destination has all confirmed.
 func (c Carried) isDelivered() bool {
 	if c.Task == nil {
 		return true

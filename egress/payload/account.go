@@ -55,7 +55,7 @@ func (t *Tally) total() uint64 {
 	return n
 }
 
-// Account records the outcomes of the samples of one batch, or of one group in a regrouped window.
+// Account records the outcomes of the samples of one batch, or of one group in a regrouped range.
 type Account struct {
 	Group       fsm.GroupID
 	Source      string

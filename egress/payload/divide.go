@@ -100,7 +100,7 @@ func (r *Request) Whole() Division { return Division{Parts: []*Request{r}} }
 // BySize divides the request into about n smaller ones, if it can be divided.
 //
 // A batch that has several samples per series is divided by time: after it has accepted half of the series, a storage
-// may refuse the other half as too old. A regrouped window is short enough to be divided by series, which compresses
+// may refuse the other half as too old. A regrouped range is short enough to be divided by series, which compresses
 // better. Both forms of a histogram stay in one part, because concurrent parts cannot leave out each other's samples.
 func (in *Inspection) BySize(n int) Division {
 	var families [][]Series

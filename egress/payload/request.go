@@ -34,7 +34,7 @@ import (
 )
 
 // Piece is a body that can be sent as it is, with samples of one account: a batch, a part of one, or some series of a
-// regrouped window.
+// regrouped range.
 type Piece struct {
 	wire.Part
 	Account     *Account

@@ -6,24 +6,25 @@ import (
 )
 
 const (
-	// A lane's window may always take windowMemoryMin. Two million series reach windowDepth within windowMemoryMax.
-	windowMemoryMin = 48 << 20
-	windowMemoryMax = 512 << 20
-	// residentFactor is the resident memory that a window needs, as a multiple of its size: its requests take nearly as
-	// much as the window itself, and the garbage collector doubles both.
+	// A lane's regrouped range may always take regroupMemoryMin. Two million series reach samplesPerSeries within
+	// regroupMemoryMax.
+	regroupMemoryMin = 48 << 20
+	regroupMemoryMax = 512 << 20
+	// residentFactor is the resident memory that a range needs, as a multiple of its size: its requests take nearly as
+	// much as the range itself, and the garbage collector doubles both.
 	residentFactor = 4
-	// shortageMemory is how long a shortage of memory is reported. By then the next window has shown whether it
+	// shortageMemory is how long a shortage of memory is reported. By then the next range has shown whether it
 	// persists.
 	shortageMemory = regroupPause + 2*time.Minute
 )
 
-// Budget is the memory for the windows of a destination. The zero value allows windowMemoryMin.
+// Budget is the memory for the regrouped ranges of a destination. The zero value allows regroupMemoryMin.
 type Budget struct {
 	ofLane   atomic.Int64
 	shortage atomic.Pointer[shortage]
 }
 
-// shortage records a window that filled its memory with fewer than two samples per series.
+// shortage records a range that filled its memory with fewer than two samples per series.
 type shortage struct {
 	series uint64
 	at     time.Time
@@ -32,9 +33,9 @@ type shortage struct {
 // Set sets how much resident memory each lane may use.
 func (b *Budget) Set(bytes int64) { b.ofLane.Store(bytes) }
 
-// windowMemory returns the size at which a window ends. It is derived from the lane's share of resident memory.
-func (b *Budget) windowMemory() int {
-	return int(min(max(b.ofLane.Load()/residentFactor, windowMemoryMin), windowMemoryMax))
+// regroupMemory returns the size at which a range ends. It is derived from the lane's share of resident memory.
+func (b *Budget) regroupMemory() int {
+	return int(min(max(b.ofLane.Load()/residentFactor, regroupMemoryMin), regroupMemoryMax))
 }
 
 // ExhaustedAt returns the number of series at which regrouping recently ran out of memory, or zero if it did not.

@@ -1,26 +1,12 @@
 // Package plan reads the log and turns it into requests. It sends nothing itself.
 //
-// A stretch is the part of the log that is planned at once. A task is a planned request; it waits for the earlier tasks
-// that contain any of its series. A window is the part of a stretch that is regrouped by series, so that the labels of
-// a series are sent once for many samples. Batches that are not regrouped are called plain.
+// A stretch is the part of the log that is planned at once, and decide (mode.go) chooses how it is sent. A task is a
+// planned request; it waits for the earlier tasks that contain any of its series, and is open until it has finished.
+// The regrouped range of a stretch is rearranged by series, so that the labels of a series are sent once for many
+// samples. Batches that are not regrouped are called plain.
 //
-// # Terms
-//
-// See GLOSSARY.md for the shared terms. In this package:
-//
-//   - open: a task is open until its request has finished.
-//   - weight: about the bytes of memory that planned batches take.
-//   - lead: how far, in sample time, later requests may get ahead of a stretch that has not finished.
-//   - accepts repeats: only then may a request have several samples of a series, because its retry would be refused
-//     otherwise.
-//   - quick: a link is quick if it is faster than the node can regroup.
-//   - Share: the limits that the isolated lanes of a destination share once there are more than fsm.TenantsMax.
-//   - resumed window: one whose range and delivered series an earlier leader has recorded in the log.
-//   - behind: a destination is behind if much of the log is waiting for it.
-//   - place: to assign a piece to a task. A plan (type plan) collects the tasks of one stretch.
-//   - part: what a stretch has of one group (type groupPart).
-//   - deadline: batch_send_deadline, the time for which a stretch's first batch waits for more batches.
-//   - bookkeeping: log entries that are not batches, such as cursor commands.
+// A request may have several samples of a series only if the destination accepts repeats, because its retry would be
+// refused otherwise. The weight of planned batches is about the memory that they take.
 package plan
 
 import (
@@ -116,8 +102,8 @@ type planner struct {
 	repeatZone repeatZone
 	// regroupAgain is the time before which nothing is regrouped.
 	regroupAgain time.Time
-	// windowBytes is the weight of the requests that the last stretch has regrouped.
-	windowBytes int
+	// regroupedBytes is the weight of the requests that the last stretch has regrouped.
+	regroupedBytes int
 }
 
 // openStretch is a stretch whose tasks may not all have ended.
@@ -159,7 +145,8 @@ func Run(ctx context.Context, d Deps, at uint64) error {
 	p.recordProgress()
 	for {
 		next := &stretch{
-			after: at, to: at, begin: math.MinInt64, until: math.MaxInt64, lead: 2 * stretchTimeMax, groups: map[fsm.GroupID]*groupPart{},
+			after: at, to: at, begin: math.MinInt64, until: math.MaxInt64, aheadMax: 2 * stretchTimeMax,
+			groups: map[fsm.GroupID]*groupPart{},
 		}
 		err := p.waitUntil(ctx, p.mayRead)
 		if err == nil {
@@ -189,22 +176,23 @@ func (p *planner) mayPlanMore(bytes int) bool {
 }
 
 // mayRead reports whether the planner may start to read the next stretch from the log, given the bytes in unfinished
-// tasks. It may if there is room to plan more, and also while only the last window is being sent and the destination
-// accepts it. With a million series, reading the next window takes half a minute, during which the link would otherwise
-// be idle.
+// tasks. It may if there is room to plan more, and also while only the last regrouped range is being sent and the
+// destination accepts it. With a million series, reading the next regrouped range takes half a minute, during which the
+// link would otherwise be idle.
 func (p *planner) mayRead(bytes int) bool {
-	return p.mayPlanMore(bytes) || bytes <= p.windowBytes && p.Health.IsAccepting()
+	return p.mayPlanMore(bytes) || bytes <= p.regroupedBytes && p.Health.IsAccepting()
 }
 
-// isEarly reports whether it is too early to build the next window's requests. It is while the unfinished tasks, whose
-// size is bytes, still make up more than a quarter of the last window and are enough to keep the link busy.
+// isEarly reports whether it is too early to build the next regrouped range's requests. It is while the unfinished
+// tasks, whose size is bytes, still make up more than a quarter of the last regrouped range and are enough to keep the
+// link busy.
 func (p *planner) isEarly(bytes int) bool {
-	return p.windowBytes > 0 && bytes > p.windowBytes/4 && !p.mayPlanMore(bytes)
+	return p.regroupedBytes > 0 && bytes > p.regroupedBytes/4 && !p.mayPlanMore(bytes)
 }
 
 // fillUntilNeeded keeps adding batches to a stretch that was read early, until the link is about to need it. The
-// stretch then has as many samples per series as if it had been read later, and the requests of two whole windows are
-// never in memory together.
+// stretch then has as many samples per series as if it had been read later, and the requests of two whole regrouped
+// ranges are never in memory together.
 func (p *planner) fillUntilNeeded(ctx context.Context, next *stretch) error {
 	for p.isEarly(int(p.unfinished.Load())) {
 		if err := flow.Sleep(ctx, checkInterval); err != nil {
@@ -231,13 +219,13 @@ func (p *planner) waitUntil(ctx context.Context, holds func(bytes int) bool) err
 
 // readStretch fills a stretch until it is full or has waited long enough for more batches: until the deadline if there
 // is one (next.due), and otherwise for Linger, or up to lingerBusy while requests are unfinished. A busy destination
-// thus gets large requests, and an idle one gets short delays. MayWaitLonger asks for the longer wait in any case. A window
-// without a deadline does not wait.
+// thus gets large requests, and an idle one gets short delays. MayWaitLonger asks for the longer wait in any case. A
+// regrouped range without a deadline does not wait.
 func (p *planner) readStretch(ctx context.Context, next *stretch) error {
 	var lingered, overdue <-chan time.Time
 	for hasLingered := false; ; {
 		changed := p.Log.State.Changed()
-		if err := p.fillStretch(ctx, next); err != nil || next.isFull || next.window != nil && next.due == nil {
+		if err := p.fillStretch(ctx, next); err != nil || next.isFull || next.regrouped != nil && next.due == nil {
 			return err
 		}
 		switch {
@@ -273,7 +261,7 @@ func (p *planner) fillStretch(ctx context.Context, next *stretch) error {
 	if !exists || at > next.to {
 		return ErrCursorMoved
 	}
-	end := p.endAtRecordedWindow(next)
+	end := p.endAtRecordedRange(next)
 	_, present := p.Filter.Clock.Present()
 	p.newest = min(p.newest, present+fsm.FutureMax.Milliseconds())
 	if len(next.accounts) == 0 {
@@ -349,10 +337,10 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 	})
 	next.bytesMax = int64(p.Share.partOf(min(s.inFlight, stretchBytesMax)))
 	if m.testsRepeats { // most of the backlog should be read after the test
-		next.bytesMax, next.lead = next.bytesMax/4, learningLead
+		next.bytesMax, next.aheadMax = next.bytesMax/4, testAheadMax
 	}
-	if lead := p.MaxSpan(first); lead > 0 {
-		next.lead = min(next.lead, lead)
+	if span := p.MaxSpan(first); span > 0 {
+		next.aheadMax = min(next.aheadMax, span)
 	}
 	return err
 }
@@ -376,7 +364,7 @@ func (p *planner) startStretch(ctx context.Context, next *stretch) error {
 	if !next.isFull || next.due != nil {
 		p.fullInRow = 0
 	}
-	if (p.fullInRow >= behindAfter || next.window != nil && p.fullInRow > 2) && !p.Allowances().MayOvertake {
+	if (p.fullInRow >= behindAfter || next.regrouped != nil && p.fullInRow > 2) && !p.Allowances().MayOvertake {
 		if id, isFound := p.Lanes.DominantTenant(next.accounts); isFound {
 			// Let a failing group get its own cursor first. In its tenant's lane it would hold up the tenant's other
 			// groups.
@@ -390,12 +378,12 @@ func (p *planner) startStretch(ctx context.Context, next *stretch) error {
 		return err
 	}
 	plan := p.order.begin(p.Pace.Limit())
-	if next.window != nil {
-		if err := p.placeWindow(ctx, next, plan); err != nil {
+	if next.regrouped != nil {
+		if err := p.placeRegrouped(ctx, next, plan); err != nil {
 			return err
 		}
 	}
-	p.windowBytes = plan.bytes
+	p.regroupedBytes = plan.bytes
 	p.placePlain(next, plan)
 	if p.unfinished.Load() == 0 {
 		p.recordProgress()

@@ -21,9 +21,9 @@ const (
 	// stretchTimeMax limits how far one stretch advances the newest sample time, because requests may overtake each
 	// other.
 	stretchTimeMax = probe.SpanMax
-	// learningLead limits the sample time that is planned while a test may soon show that repeats are accepted. Until
+	// testAheadMax limits the sample time that is planned while a test may soon show that repeats are accepted. Until
 	// then, each scrape costs a round trip.
-	learningLead = 30 * time.Second
+	testAheadMax = 30 * time.Second
 	// headTime is how far behind its newest sample a Prometheus head without an out-of-order window still accepts
 	// samples.
 	headTime = time.Hour
@@ -46,15 +46,15 @@ type stretch struct {
 	isLate    bool  // its batches are late ones, which a replay does not mix with the others
 	begin     int64 // the newest sample time at its beginning
 	until     int64 // no newer sample may be sent before it has ended
-	// lead is the most time from begin to until.
-	lead time.Duration
+	// aheadMax is the most time from begin to until.
+	aheadMax time.Duration
 	// due gets a value at the deadline of its first batch. It is nil without a deadline, or if that has passed.
 	due <-chan time.Time
 
-	accounts []*payload.Account
-	plain    []payload.Piece // the batches that are sent without regrouping
-	groups   map[fsm.GroupID]*groupPart
-	window   *window // nil unless batches are regrouped
+	accounts  []*payload.Account
+	plain     []payload.Piece // the batches that are sent without regrouping
+	groups    map[fsm.GroupID]*groupPart
+	regrouped *regroupedRange // nil unless batches are regrouped
 
 	weight      int64  // about the memory of plain and accounts
 	entries     int    // number of batches, with those that the FSM has not accepted
@@ -69,7 +69,7 @@ type groupPart struct {
 
 	span      time.Duration // it is regrouped over at most this time; zero: not at all
 	first     int64         // time of the newest sample of its first batch
-	regrouped *wire.Regrouper
+	regrouper *wire.Regrouper
 	account   *payload.Account // of all that is regrouped
 }
 
@@ -93,20 +93,20 @@ func (b plainBatches) timeSpan() time.Duration {
 // which is itself a log entry. So a stretch without batches must wait, or each cursor command would cause another one.
 func (s *stretch) isWorthSending() bool { return s.entries > 0 || s.bookkeeping >= bookkeepingMax }
 
-// hasTooManyEntries reports whether the entries outside the stretch's window have reached their limit. The stretch must
-// then end. There is one limit on the number of batches, and one on the bytes of bookkeeping.
+// hasTooManyEntries reports whether the entries outside the stretch's regrouped range have reached their limit. The
+// stretch must then end. There is one limit on the number of batches, and one on the bytes of bookkeeping.
 func (s *stretch) hasTooManyEntries() bool {
 	entries := s.entries
-	if s.window != nil {
-		entries -= s.window.batches
+	if s.regrouped != nil {
+		entries -= s.regrouped.batches
 	}
 	return entries >= stretchEntriesMax || s.bookkeeping >= bookkeepingMax
 }
 
 // tryAddBatch adds a batch to a stretch, and returns false if the batch does not fit. The first batch always fits. A
 // later one does not if it mixes late and other batches, changes its group's protocol, or exceeds a limit on memory or
-// sample time. A resumed window must cover its recorded range, so it ignores the limits on memory and time until it
-// needs 1.5 times the usual memory.
+// sample time. A resumed range must reach its recorded end, so it ignores the limits on memory and time
+// until it needs 1.5 times the usual memory.
 func (p *planner) tryAddBatch(next *stretch, b *backlog.Batch) bool {
 	part, at := next.groups[b.Group], b.BelievedTime()
 	switch {
@@ -115,8 +115,8 @@ func (p *planner) tryAddBatch(next *stretch, b *backlog.Batch) bool {
 		return false
 	case part != nil && part.protocol != p.Filter.ProtocolFor(b.Protocol):
 		return false
-	case next.window.isResumed() && next.window.memory < p.Budget.windowMemory()*3/2:
-	case next.weight >= next.bytesMax, next.window.isFull(p.Budget.windowMemory()), at > next.until:
+	case next.regrouped.isResumed() && next.regrouped.memory < p.Budget.regroupMemory()*3/2:
+	case next.weight >= next.bytesMax, next.regrouped.isFull(p.Budget.regroupMemory()), at > next.until:
 		return false
 	case part != nil && part.span > 0 && backlog.IsLater(at, part.first, part.span):
 		return false
@@ -130,7 +130,7 @@ func (p *planner) tryAddBatch(next *stretch, b *backlog.Batch) bool {
 }
 
 // recordTimes updates the newest sample time from batch b, and next.until, the newest sample time that may be sent
-// before this stretch has finished. until starts at the stretch's beginning plus its lead. It is lowered if the storage
+// before this stretch has finished. until starts at the stretch's beginning plus aheadMax. It is lowered if the storage
 // would then refuse b's samples as too old, with either the configured out-of-order window or, in case that is wrong,
 // the hour that a Prometheus head allows (headTime).
 func (p *planner) recordTimes(next *stretch, b *backlog.Batch) {
@@ -139,7 +139,7 @@ func (p *planner) recordTimes(next *stretch, b *backlog.Batch) {
 	}
 	p.newest = max(p.newest, b.BelievedTime())
 	if next.begin == math.MinInt64 {
-		next.begin, next.until = p.newest, p.newest+next.lead.Milliseconds()
+		next.begin, next.until = p.newest, p.newest+next.aheadMax.Milliseconds()
 	}
 	for _, accepted := range [...]time.Duration{headTime, max(headTime, p.OutOfOrderWindow)} {
 		for _, at := range [...]int64{b.Counts.MinTime, b.Counts.MaxTime} {
@@ -182,7 +182,7 @@ func (p *planner) partOf(next *stretch, b *backlog.Batch) *groupPart {
 	if part == nil {
 		s := next.situation
 		s.repeatSpan, s.mayTestRepeats = p.Repeats.Span(b.Group.Tenant)
-		s.isResumed = next.window.isResumed()
+		s.isResumed = next.regrouped.isResumed()
 		s.isRegroupingPaused = !time.Now().After(p.regroupAgain) || p.Share.isOversubscribed()
 		m := decide(s)
 		if m.testsRepeats {
@@ -229,19 +229,19 @@ func (p *planner) addPlainBatch(next *stretch, b *backlog.Batch, a *payload.Acco
 }
 
 // steps divides a planned stretch into the steps of the cursor. The cursor may stop after any batch, but not within a
-// window. tasks has the tasks that carry each account's samples. Only a window without plain batches gets a record of
-// its progress, from which the next leader can resume it.
+// regrouped range. tasks has the tasks that carry each account's samples. Only a regrouped range without plain batches
+// gets a record of its progress, from which the next leader can resume it.
 func (s *stretch) steps(tasks map[*payload.Account][]*cursor.Task) (list []*cursor.Step) {
-	if s.window != nil || len(s.accounts) == 0 {
+	if s.regrouped != nil || len(s.accounts) == 0 {
 		whole := &cursor.Step{After: s.after, To: s.to, Accounts: s.accounts}
 		for _, a := range s.accounts {
 			whole.Tasks = append(whole.Tasks, tasks[a]...)
 		}
-		if s.window != nil {
+		if s.regrouped != nil {
 			whole.Weight = cursor.UncommittedMax
 		}
-		if s.window != nil && len(s.plain) == 0 {
-			whole.Progress = &s.window.progress
+		if s.regrouped != nil && len(s.plain) == 0 {
+			whole.Progress = &s.regrouped.progress
 		}
 		return []*cursor.Step{whole}
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-// heavySeries returns the names of series that take 128 KiB of a window each.
+// heavySeries returns the names of series that take 128 KiB of a range each.
 func heavySeries(n int) (names []string) {
 	var noise strings.Builder
 	for noise.Len() < 128<<10 {
@@ -49,7 +49,7 @@ func seriesOf(requests []*payload.Request) (n int) {
 	return n
 }
 
-func TestWindowFollowsTheMemory(t *testing.T) {
+func TestRegroupedRangeFollowsTheMemory(t *testing.T) {
 	expect.Slow(t)
 	names := heavySeries(400)
 	for memory, isEnough := range map[int64]bool{0: false, 256 << 20: true} {
@@ -69,7 +69,7 @@ func TestWindowFollowsTheMemory(t *testing.T) {
 	}
 }
 
-func TestSmallRequestsDoNotEndAWindow(t *testing.T) {
+func TestSmallRequestsDoNotEndARegroupedRange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRegroupingSession(t)
 		for range 17_000 {
@@ -101,7 +101,7 @@ func (l *watchedLog) Next(limit uint64) (index uint64, entry []byte, err error) 
 	return index, entry, err
 }
 
-func TestNextWindowGrowsWhileTheLastOneIsSent(t *testing.T) {
+func TestNextRegroupedRangeGrowsWhileTheLastOneIsSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, names := newRegroupingSession(t), heavySeries(70)
 		log := &watchedLog{Log: s.Log}
@@ -121,7 +121,7 @@ func TestNextWindowGrowsWhileTheLastOneIsSent(t *testing.T) {
 	})
 }
 
-func TestWindowOfAnySizeIsRecorded(t *testing.T) {
+func TestRegroupedRangeOfAnySizeIsRecorded(t *testing.T) {
 	expect.Slow(t)
 	for _, series := range []int{70, 800} {
 		synctest.Test(t, func(t *testing.T) {
@@ -137,12 +137,12 @@ func TestWindowOfAnySizeIsRecorded(t *testing.T) {
 			s.scrape(heavySeries(series))
 			s.start(t)
 			time.Sleep(time.Minute)
-			expect.Equal(t, "recorded windows", len(s.State.Windows(fixture.Destination, fsm.Lane{})), 1)
+			expect.Equal(t, "recorded ranges", len(s.State.Windows(fixture.Destination, fsm.Lane{})), 1)
 		})
 	}
 }
 
-func TestResumedWindowEndsAtTheMemoryOfThisLeader(t *testing.T) {
+func TestResumedRegroupedRangeEndsAtTheMemoryOfThisLeader(t *testing.T) {
 	expect.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newRegroupingSession(t)
@@ -151,7 +151,7 @@ func TestResumedWindowEndsAtTheMemoryOfThisLeader(t *testing.T) {
 		expect.Equal(t, "response to the record", expect.Value(s.Propose(t.Context(), expect.Value(fsm.Encode(&record)))), nil)
 		s.start(t)
 		if n := seriesOf(s.after(time.Minute)); n < 500 || n >= 600 {
-			t.Errorf("the window has %d of 600 series, want those of 72 MiB", n)
+			t.Errorf("the range has %d of 600 series, want those of 72 MiB", n)
 		}
 		close(s.released)
 		time.Sleep(time.Minute)
