@@ -84,17 +84,7 @@ func deliveryTo(t *testing.T, p responder, settings config.RemoteWrite) *deliver
 	c := d.target.client
 	c.Send(t.Context(), client.Request{Protocol: d.target.protocol(), Body: wire.Compress(nil, nil)})
 	c.AskHandshake(t.Context(), "t")
-	a := c.Send(t.Context(), emptyRequest("t"))
-	if d.memory.repeats.TakeProductQuery(a) {
-		if d.memory.claim != nil {
-			is, _ := c.AskIsVictoriaMetrics(t.Context(), "t")
-			d.memory.repeats.RecordIdentity(is)
-		} else {
-			product, _ := c.AskProduct(t.Context())
-			d.memory.repeats.RecordProduct(product, "")
-		}
-	}
-	d.memory.repeats.RecordResponse(a)
+	c.Identify(t.Context(), "t", c.Send(t.Context(), emptyRequest("t")))
 	d.health.RecordAccepted(log.Write(fsm.GroupID{Tenant: "t"}, time.Now(), "a"), 0, true)
 	return d
 }
@@ -150,8 +140,9 @@ func describeOrder(d *delivery) string {
 func describeForm(d *delivery) string {
 	b := &backlog.Batch{Batch: fsm.Batch{Protocol: wire.V1, Counts: wire.Counts{Histograms: 1}}}
 	converts := func(f *payload.Filter) bool { return f.NewDecoder().MustDecode(b) }
-	text := fmt.Sprintf("only 1.0 %v, converts %v, advises zstd %v", d.filter.SendsClassic(), converts(d.filter), d.mayGetZstd())
-	d.filter.IsOnlyV1.Store(true)
+	allowed := d.filter.Allowed()
+	text := fmt.Sprintf("only 1.0 %v, converts %v, advises zstd %v", allowed.IsOnlyV1, converts(d.filter), allowed.ReadsZstd)
+	d.filter.V2RefusedFor.Store(new("t"))
 	return text + fmt.Sprintf(", converts after a fallback to 1.0 %v", converts(d.filter))
 }
 

@@ -17,7 +17,8 @@
 //	flow     when a request may go and how large it is; whose samples are accepted; the health of a lane
 //	client   makes one attempt, and classifies the response
 //	verdict  what follows a response, and what proves a refusal: pure functions, whose table tests list the rules
-//	probe    what the destination has shown, the kinds of probe, and the window test that confirms a window
+//	probe    the kinds of probe, the refused series, and the test that confirms an out-of-order window
+//	profile  what the storage has shown, and one pure function from that and the configuration to what it allows
 //	cursor   cursor commands, dead letters, and which tenants and groups are isolated in lanes
 //
 // Only send gives samples of the log to the client. This package also calls the client, for empty requests, test

@@ -35,7 +35,7 @@ func Probe(ctx context.Context, r *config.RemoteWrite, tenant string, at time.Ti
 	}
 	defer c.Close()
 	answer, err := sendProbe(ctx, c, protocol, tenant, at)
-	if err == nil && answer.Outcome == client.Delivered && protocol == wire.V2 && !c.RefusesV2() && !at.IsZero() {
+	if err == nil && answer.Outcome == client.Delivered && protocol == wire.V2 && !c.Profile().Allowed().IsOnlyV1 && !at.IsZero() {
 		answer, err = sendProbe(ctx, c, wire.V1, tenant, at.Add(time.Millisecond))
 		answer.Text += " (for a sample that came by remote write 1.0)"
 	}
@@ -78,7 +78,7 @@ func probeBody(protocol wire.Protocol, ms int64) ([]byte, error) {
 	}}}).Marshal()
 }
 
-// AskStreamDedup returns the flag with which a VictoriaMetrics or vmagent deduplicates by time of arrival, or "" if
+// AskStreamDedup returns the flag with which the storage deduplicates by time of arrival, or "" if
 // none is known. It sends no sample, and requests no page from other storages.
 func AskStreamDedup(ctx context.Context, r *config.RemoteWrite, tenant string) string {
 	c, _, err := newDoctorClient(r)
@@ -86,7 +86,7 @@ func AskStreamDedup(ctx context.Context, r *config.RemoteWrite, tenant string) s
 		return ""
 	}
 	defer c.Close()
-	if !c.Send(ctx, emptyRequest(tenant)).IsVictoriaMetrics {
+	if !c.Send(ctx, emptyRequest(tenant)).NamesHost {
 		return ""
 	}
 	return c.AskStreamDedup(ctx)
@@ -197,10 +197,8 @@ func (e *Egress) CheckLate(ctx context.Context, name, tenant string, at time.Tim
 	if d == nil || d.target == nil {
 		return LateCheck{}, errNotDelivering
 	}
-	if d.memory.repeats.IsVictoriaMetrics() {
-		if is, _ := d.target.client.AskIsVictoriaMetrics(ctx, tenant); is {
-			return LateCheck{ConfirmsAnyAge: true}, nil
-		}
+	if d.target.client.AskAcceptsAnyAge(ctx, tenant) {
+		return LateCheck{ConfirmsAnyAge: true}, nil
 	}
 	if err := e.checkProbeIsSafe(ctx, name, at); err != nil {
 		return LateCheck{}, err

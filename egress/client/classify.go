@@ -67,7 +67,7 @@ func classify(r Request, status int, h http.Header, body string, now time.Time) 
 	}
 	body = findMessage(body)
 	a := Answer{Status: status, Text: firstLine(body), RetryAfter: retryAfter(h, now)}
-	a.IsVictoriaMetrics = h.Get("X-Server-Hostname") != ""
+	a.NamesHost = h.Get("X-Server-Hostname") != ""
 	if isPage {
 		body = "" // a title decides nothing
 	}

@@ -79,8 +79,8 @@ func TestThanosCountsWhatItRefuses(t *testing.T) {
 
 func TestVictoriaMetricsIsRecognised(t *testing.T) {
 	named := http.Header{"X-Server-Hostname": {"vm-1"}}
-	expect.Equal(t, "with the header", answerTo(t, request(), 204, named, "").IsVictoriaMetrics, true)
-	expect.Equal(t, "without it", answerTo(t, request(), 204, nil, "").IsVictoriaMetrics, false)
+	expect.Equal(t, "with the header", answerTo(t, request(), 204, named, "").NamesHost, true)
+	expect.Equal(t, "without it", answerTo(t, request(), 204, nil, "").NamesHost, false)
 }
 
 func TestOnlyCredentialsInTheURLAreMasked(t *testing.T) {

@@ -26,15 +26,10 @@ type classicSize struct {
 var errTooManyBuckets = fmt.Errorf("a histogram with custom buckets takes more than %d bytes as classic series",
 	wire.WrittenOutMax)
 
-// SendsClassic reports whether the destination gets only remote write 1.0, and so custom buckets as classic series. A
-// storage that reads 2.0 keeps them as they are, so the 1.0 batches of a refill must not be converted for it.
-func (f *Filter) SendsClassic() bool {
-	return f.Protocol == wire.V1 || f.IsOnlyV1.Load() || f.RefusesV2 != nil && f.RefusesV2()
-}
-
-// mayConvertIn reports whether requests in a protocol can have converted histograms.
+// mayConvertIn reports whether requests in a protocol can have converted histograms. A storage that reads 2.0 keeps custom
+// buckets as they are, so the 1.0 batches of a refill must not be converted for it.
 func (f *Filter) mayConvertIn(p wire.Protocol) bool {
-	return f.WithoutCustomBuckets || p == wire.V1 && (f.WithoutHistograms || f.SendsClassic())
+	return f.WithoutCustomBuckets || p == wire.V1 && (f.WithoutHistograms || f.Allowed().IsOnlyV1)
 }
 
 // rulesOutNative reports whether the configuration forbids native custom buckets, so that nothing is inferred.
@@ -55,11 +50,11 @@ func (f *Filter) mayBecomeClassic(b *backlog.Batch) bool {
 
 // cannotKeepNative reports whether custom buckets are unwanted, or known to be lost unless they are converted.
 func (f *Filter) cannotKeepNative() bool {
-	return f.rulesOutNative() || f.IsVictoriaMetrics != nil && f.IsVictoriaMetrics()
+	return f.rulesOutNative() || f.Allowed().CustomBuckets.IsConverted()
 }
 
-// MayBeMisread reports whether a request has histograms that are sent as they are, and would be converted for
-// VictoriaMetrics if they have custom buckets.
+// MayBeMisread reports whether a request has histograms that are sent as they are, and would be converted for a
+// storage that misreads custom buckets.
 func (f *Filter) MayBeMisread(r *Request) bool {
 	isNative := func(p Piece) bool { return p.Counts.Histograms > 0 && p.layouts == nil }
 	return r.Protocol == wire.V1 && !f.rulesOutNative() && slices.ContainsFunc(r.Pieces, isNative)

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/highlander-io/highlander/egress/backlog"
+	"github.com/highlander-io/highlander/egress/profile"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/internal/wire"
 )
@@ -22,20 +23,16 @@ const grownMax = 32 << 20
 // Filter says what a destination gets.
 type Filter struct {
 	Protocol wire.Protocol
-	IsOnlyV1 atomic.Bool // the destination has turned out not to speak remote write 2.0
-	// RefusedTenant is the tenant of the request that has shown that.
-	RefusedTenant atomic.Pointer[string]
-	// RefusesV2 reports whether any lane has found that. It may be nil.
-	RefusesV2 func() bool
-	Relabel   []*relabel.Config
-	Moved     *Moved        // may be nil
-	Shared    *SharedScans  // may be nil
-	AgeLimit  time.Duration // zero: none
-	Clock     *backlog.Clock
+	// V2RefusedFor is the tenant of a request that was refused as remote write 2.0. While it is set, the lane plans 1.0.
+	V2RefusedFor atomic.Pointer[string]
+	Profile      *profile.Profile // nil: nothing is known about the storage
+	Relabel      []*relabel.Config
+	Moved        *Moved        // may be nil
+	Shared       *SharedScans  // may be nil
+	AgeLimit     time.Duration // zero: none
+	Clock        *backlog.Clock
 	// HoldsAged makes the log keep the samples that AgeLimit drops. It is set for a replay of held samples.
 	HoldsAged bool
-	// IsVictoriaMetrics reports whether the destination has answered as a storage that misreads custom buckets. It may be nil.
-	IsVictoriaMetrics func() bool
 
 	WithoutExemplars, WithoutHistograms, WithoutMetadata bool
 	// WithoutCustomBuckets makes these histograms classic series for any storage, in both protocols.
@@ -47,10 +44,19 @@ type Filter struct {
 // ProtocolFor returns the protocol in which a body of the log is planned. A 1.0 body stays 1.0; the client converts it
 // if the destination refuses that.
 func (f *Filter) ProtocolFor(stored wire.Protocol) wire.Protocol {
-	if f.IsOnlyV1.Load() {
+	if f.V2RefusedFor.Load() != nil {
 		return wire.V1
 	}
 	return min(stored, f.Protocol)
+}
+
+// Allowed returns what the storage allows in the protocol that the lane plans.
+func (f *Filter) Allowed() profile.Allowed {
+	protocol := f.ProtocolFor(wire.V2)
+	if f.Profile == nil {
+		return profile.Decide(profile.Declared{Protocol: protocol}, profile.Shown{})
+	}
+	return f.Profile.AllowedIn(protocol)
 }
 
 // OldestAllowed returns the time of the oldest samples that may be sent.

@@ -18,6 +18,7 @@ import (
 	"github.com/highlander-io/highlander/egress/payload"
 	"github.com/highlander-io/highlander/egress/plan"
 	"github.com/highlander-io/highlander/egress/probe"
+	"github.com/highlander-io/highlander/egress/profile"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -40,7 +41,7 @@ func newSession(t *testing.T) *session {
 		Log: s.Log.Log, Lane: backlog.CommonLane(fixture.Destination), Filter: s.Filter(),
 		Pace:       flow.NewPace(flow.Limits{Samples: 100_000, Bytes: 1 << 20, Shards: 16}),
 		Health:     flow.NewHealth(slog.New(slog.DiscardHandler), time.Now, flow.NewEvidence()),
-		Repeats:    &probe.Repeats{IsConfigured: true},
+		Repeats:    &probe.Repeats{Profile: profile.New(profile.Declared{AcceptsRepeats: profile.No})},
 		Budget:     &plan.Budget{},
 		Allowances: func() plan.Allowances { return plan.Allowances{} },
 		MaxSpan:    func(*backlog.Batch) time.Duration { return 0 },
@@ -140,10 +141,10 @@ func TestLateGroupStaysWithinTheHeadDespiteAWindow(t *testing.T) {
 
 func TestBacklogIsRegroupedOnlyWhereRepeatsAreAccepted(t *testing.T) {
 	const scrapes = 100
-	for span, want := range map[time.Duration]int{0: scrapes, probe.SpanMax: 1} {
+	for accepts, want := range map[profile.Fact]int{profile.No: scrapes, profile.Yes: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newSession(t)
-			s.deps.Repeats.ConfiguredSpan = span
+			s.deps.Repeats.Profile = profile.New(profile.Declared{AcceptsRepeats: accepts})
 			for range scrapes {
 				s.Write(group, time.Now(), "a", "b")
 				time.Sleep(time.Second)

@@ -47,7 +47,7 @@ func (r *regroupedRange) isFull(memoryMax int) bool {
 // stretch ends where the next recorded range starts. Without such a range the result is math.MaxUint64. Records are
 // ignored if the configuration forbids several samples of a series in one request, which rules out regrouping.
 func (p *planner) endAtRecordedRange(next *stretch) uint64 {
-	if p.Repeats.IsConfigured && p.Repeats.ConfiguredSpan == 0 {
+	if p.Repeats.Profile.Allowed().AreRuledOut {
 		return math.MaxUint64
 	}
 	for _, record := range p.Log.State.Windows(p.Lane.Destination, p.Lane.Lane) {

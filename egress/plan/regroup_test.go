@@ -12,7 +12,7 @@ import (
 
 	"github.com/highlander-io/highlander/egress/fixture"
 	"github.com/highlander-io/highlander/egress/payload"
-	"github.com/highlander-io/highlander/egress/probe"
+	"github.com/highlander-io/highlander/egress/profile"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -31,7 +31,7 @@ func heavySeries(n int) (names []string) {
 
 func newRegroupingSession(t *testing.T) *session {
 	s := newSession(t)
-	s.deps.Repeats.ConfiguredSpan = probe.SpanMax
+	s.deps.Repeats.Profile = profile.New(profile.Declared{AcceptsRepeats: profile.Yes})
 	return s
 }
 

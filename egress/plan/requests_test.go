@@ -17,7 +17,7 @@ import (
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/egress/flow"
 	"github.com/highlander-io/highlander/egress/payload"
-	"github.com/highlander-io/highlander/egress/probe"
+	"github.com/highlander-io/highlander/egress/profile"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -86,9 +86,9 @@ func (c site) requests(t *testing.T, e event) string {
 	s := newSession(t)
 	switch c.repeats {
 	case "unknown":
-		s.deps.Repeats = &probe.Repeats{}
+		s.deps.Repeats.Profile = profile.New(profile.Declared{})
 	case "accepted":
-		s.deps.Repeats.ConfiguredSpan = probe.SpanMax
+		s.deps.Repeats.Profile = profile.New(profile.Declared{AcceptsRepeats: profile.Yes})
 	}
 	s.deps.IsNewestFirst = c.option == "newest_first"
 	if c.option == "deadline" {

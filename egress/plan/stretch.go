@@ -7,7 +7,7 @@ import (
 	"github.com/highlander-io/highlander/egress/backlog"
 	"github.com/highlander-io/highlander/egress/cursor"
 	"github.com/highlander-io/highlander/egress/payload"
-	"github.com/highlander-io/highlander/egress/probe"
+	"github.com/highlander-io/highlander/egress/profile"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/internal/wire"
 )
@@ -20,7 +20,7 @@ const (
 	stretchEntriesMax = 1 << 14
 	// stretchTimeMax limits how far one stretch advances the newest sample time, because requests may overtake each
 	// other.
-	stretchTimeMax = probe.SpanMax
+	stretchTimeMax = profile.SpanMax
 	// testAheadMax limits the sample time that is planned while a test may soon show that repeats are accepted. Until
 	// then, each scrape costs a round trip.
 	testAheadMax = 30 * time.Second

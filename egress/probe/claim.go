@@ -2,7 +2,6 @@ package probe
 
 import (
 	"cmp"
-	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -11,6 +10,7 @@ import (
 	"github.com/highlander-io/highlander/egress/backlog"
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/egress/payload"
+	"github.com/highlander-io/highlander/egress/profile"
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -26,8 +26,8 @@ const (
 //
 // Without a window in the configuration there is no Claim: the pointer is nil.
 type Claim struct {
-	Window        time.Duration
-	IsOneDatabase bool // the destination does not separate tenants
+	Window  time.Duration
+	Profile *profile.Profile // it is told of each contradiction
 	// WithHistograms says that native histograms may be overtaken, so they need references of their own.
 	WithHistograms bool
 	Now            func() time.Time
@@ -37,7 +37,6 @@ type Claim struct {
 
 	mu        sync.Mutex
 	databases map[scope]*database
-	refusals  map[string]Refusal // by tenant: those that contradict the window
 
 	// Window tests have sent samples ahead of their turn, up to the time aheadTo. aheadBy is the window confirmed at
 	// that point.
@@ -80,41 +79,10 @@ func withoutLogIndex(r *payload.Request) *payload.Request {
 	return r
 }
 
-// Refusal describes a repeat that the storage refused although it was within the configured window.
-type Refusal struct {
-	Tenant string
-	Age    time.Duration // of the sample, by the node's clock
-	Answer string
-}
-
-// Reliable returns the part of a window that is relied on: nine tenths.
-func Reliable(window time.Duration) time.Duration { return window - window/10 }
-
-// keyOf returns the key of a tenant's database. All tenants have the same key if the destination does not separate
-// them.
-func (c *Claim) keyOf(tenant string) string {
-	if c.IsOneDatabase {
-		return ""
-	}
-	return tenant
-}
-
 // isWithin reports whether a sample time is within the reliable part of the window, measured from the node's clock.
 // That holds even if another site has moved the storage's newest sample to the present.
 func (c *Claim) isWithin(at int64) bool {
-	return !backlog.IsLater(c.Now().UnixMilli(), at, Reliable(c.Window))
-}
-
-// isUncontradicted reports whether a window is configured, and the tenant's database has not refused a repeat within
-// it.
-func (c *Claim) isUncontradicted(tenant string) bool {
-	if c == nil {
-		return false
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	_, isContradicted := c.refusals[c.keyOf(tenant)]
-	return !isContradicted
+	return !backlog.IsLater(c.Now().UnixMilli(), at, profile.Reliable(c.Window))
 }
 
 // RecordDelivered looks for references in a request that the destination has stored. It rarely decodes anything.
@@ -126,11 +94,10 @@ func (c *Claim) RecordDelivered(r *payload.Request) {
 	defer c.mu.Unlock()
 	if c.databases == nil || len(c.databases) > 2*fsm.GroupsMax {
 		c.databases = map[scope]*database{}
-		c.refusals = map[string]Refusal{}
 	}
-	c.findReferences(scope{tenant: c.keyOf(r.Tenant)}, r)
+	c.findReferences(scope{tenant: c.Profile.Database(r.Tenant)}, r)
 	if c.WithHistograms {
-		c.findReferences(scope{tenant: c.keyOf(r.Tenant), isHistogram: true}, r)
+		c.findReferences(scope{tenant: c.Profile.Database(r.Tenant), isHistogram: true}, r)
 	}
 }
 
@@ -215,7 +182,7 @@ func (c *Claim) repeatOf(ref reference) Check {
 
 // scopeOf returns the scope whose window a reference tests: its tenant's floats or histograms.
 func (c *Claim) scopeOf(ref reference) scope {
-	return scope{c.keyOf(ref.sample.Tenant), ref.isHistogram}
+	return scope{c.Profile.Database(ref.sample.Tenant), ref.isHistogram}
 }
 
 // RequestCheck schedules a check of the window, after the storage has refused samples for their timestamps. oldest is
@@ -226,7 +193,7 @@ func (c *Claim) RequestCheck(tenant string, oldest int64) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if d := c.databases[scope{tenant: c.keyOf(tenant)}]; d != nil && c.isWithin(oldest) {
+	if d := c.databases[scope{tenant: c.Profile.Database(tenant)}]; d != nil && c.isWithin(oldest) {
 		d.isDue = true
 		d.dueAge = max(d.dueAge, c.Now().Sub(time.UnixMilli(oldest)))
 	}
@@ -238,7 +205,7 @@ func (c *Claim) RequestCheck(tenant string, oldest int64) {
 func (c *Claim) TakeDue(notBefore int64) (list []Check) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	from := max(notBefore, c.Now().Add(-Reliable(c.Window)).UnixMilli())
+	from := max(notBefore, c.Now().Add(-profile.Reliable(c.Window)).UnixMilli())
 	for _, d := range c.databases {
 		if !d.isDue || time.Since(d.checked) < checkEvery {
 			continue
@@ -277,12 +244,10 @@ func (c *Claim) recordAccepted(d *database, ref reference) {
 		return
 	}
 	// Suppose 12h is configured, and the storage has 1h. An accepted sample from ten minutes ago does not show a fix.
-	key := c.keyOf(ref.sample.Tenant)
-	_, isContradicted := c.refusals[key]
-	if isContradicted && !d.isOldest(ref.at, c.isWithin) {
+	if c.Profile.IsContradicted(ref.sample.Tenant) && !d.isOldest(ref.at, c.isWithin) {
 		return
 	}
-	delete(c.refusals, key)
+	c.Profile.RecordWindowFixed(ref.sample.Tenant)
 	d.isDue = false
 	d.dueAge = 0
 }
@@ -302,8 +267,8 @@ func (c *Claim) recordRefused(d *database, ref reference, a client.Answer) {
 	if !c.isWithin(ref.at) {
 		return
 	}
-	key := c.keyOf(ref.sample.Tenant)
-	c.refusals[key] = Refusal{Tenant: key, Age: max(c.Now().Sub(time.UnixMilli(ref.at)), 0), Answer: a.String()}
+	age := max(c.Now().Sub(time.UnixMilli(ref.at)), 0)
+	c.Profile.RecordContradiction(profile.Contradiction{Tenant: ref.sample.Tenant, Age: age, Answer: a.String()})
 	d.confirmed = 0
 	d.isDue = true
 	d.dueAge = c.Window
@@ -313,17 +278,4 @@ func (c *Claim) recordRefused(d *database, ref reference, a client.Answer) {
 // isOldest reports whether no reference within the window is older than a time.
 func (d *database) isOldest(at int64, isWithin func(at int64) bool) bool {
 	return !slices.ContainsFunc(d.references, func(ref reference) bool { return ref.at < at && isWithin(ref.at) })
-}
-
-// Contradiction returns a refusal that contradicts the configured window, unless the storage has been fixed since.
-func (c *Claim) Contradiction() (r Refusal, isFound bool) {
-	if c == nil {
-		return r, false
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.refusals) == 0 {
-		return r, false
-	}
-	return c.refusals[slices.Min(slices.Collect(maps.Keys(c.refusals)))], true
 }

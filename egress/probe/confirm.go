@@ -9,6 +9,7 @@ import (
 	"github.com/highlander-io/highlander/egress/backlog"
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/egress/payload"
+	"github.com/highlander-io/highlander/egress/profile"
 )
 
 const (
@@ -78,11 +79,11 @@ type testSeries struct {
 func (c *Claim) scopesOf(e backlog.Extent) map[scope]bool {
 	scopes := map[scope]bool{}
 	for _, id := range e.Groups {
-		scopes[scope{tenant: c.keyOf(id.Tenant)}] = true
+		scopes[scope{tenant: c.Profile.Database(id.Tenant)}] = true
 	}
 	for _, id := range e.WithHistograms {
 		if c.WithHistograms {
-			scopes[scope{tenant: c.keyOf(id.Tenant), isHistogram: true}] = true
+			scopes[scope{tenant: c.Profile.Database(id.Tenant), isHistogram: true}] = true
 		}
 	}
 	return scopes
@@ -119,7 +120,7 @@ func (c *Claim) LeadFor(first *backlog.Batch, mayBeOvertaken bool) time.Duration
 		return c.aheadBy
 	}
 	wanted := 2 * stepSizeFor(between(at, c.Now().UnixMilli())) // a step gains less than its full size
-	d := c.databases[scope{tenant: c.keyOf(first.Group.Tenant)}]
+	d := c.databases[scope{tenant: c.Profile.Database(first.Group.Tenant)}]
 	hasOldReference := d != nil && len(d.references) > 0 && between(d.references[0].at, at) >= wanted
 	if !mayBeOvertaken || hasOldReference {
 		return 0
@@ -162,7 +163,7 @@ func (c *Claim) NewWindowTest(ctx context.Context, need Need, finder *Finder) (_
 // oldestReference returns the oldest time that a reference may have. An older one would test more than the configured
 // window, or exceed sample_age_limit.
 func (t *WindowTest) oldestReference() int64 {
-	return max(t.finder.Filter.OldestAllowed(), t.need.Newest-Reliable(t.claim.Window).Milliseconds())
+	return max(t.finder.Filter.OldestAllowed(), t.need.Newest-profile.Reliable(t.claim.Window).Milliseconds())
 }
 
 // chooseSeries sets t.series to one reference for each scope in the backlog, or returns why the test cannot start. A

@@ -8,6 +8,7 @@ import (
 
 	"github.com/highlander-io/highlander/egress/backlog"
 	"github.com/highlander-io/highlander/egress/payload"
+	"github.com/highlander-io/highlander/egress/profile"
 	"github.com/highlander-io/highlander/egress/random"
 	"github.com/highlander-io/highlander/fsm"
 )
@@ -20,7 +21,7 @@ const (
 	// othersEnough is the number of other series after which Ahead stops searching and picks one.
 	othersEnough = 10_000
 	// repeatsTime is how far an earlier leader may have got ahead of the cursor.
-	repeatsTime = 2 * SpanMax
+	repeatsTime = 2 * profile.SpanMax
 )
 
 // Finder finds probes in the part of the log that a cursor still has to deliver.

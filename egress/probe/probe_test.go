@@ -11,6 +11,7 @@ import (
 	"github.com/highlander-io/highlander/egress/fixture"
 	"github.com/highlander-io/highlander/egress/payload"
 	"github.com/highlander-io/highlander/egress/probe"
+	"github.com/highlander-io/highlander/egress/profile"
 	"github.com/highlander-io/highlander/egress/verdict"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/internal/wire"
@@ -108,14 +109,14 @@ func TestJobThatChurnsGoesWholeOnlyWhereGoodSamplesAreKept(t *testing.T) {
 }
 
 func TestRepeatsAreLearnedForEachTenantFromADeliveredSample(t *testing.T) {
-	for outcome, want := range map[client.Outcome]time.Duration{client.Delivered: probe.SpanMax, client.Refused: 0} {
+	for outcome, want := range map[client.Outcome]time.Duration{client.Delivered: profile.SpanMax, client.Refused: 0} {
 		log := fixture.NewLog(t)
-		repeats := &probe.Repeats{}
+		repeats := &probe.Repeats{Profile: profile.New(profile.Declared{})}
 		begin := time.Now().Add(-time.Hour)
 		repeats.Want("t", backlog.CommonLane("lts"))
-		repeat, _ := repeats.RecordDelivered(log.Write(group, begin, "a"), nil, client.Answer{})
+		repeat, _ := repeats.RecordDelivered(log.Write(group, begin, "a"), nil)
 		expect.Equal(t, "a repeat without a successor", repeat != nil, false)
-		repeat, age := repeats.RecordDelivered(log.Write(group, begin.Add(time.Minute), "a"), nil, client.Answer{})
+		repeat, age := repeats.RecordDelivered(log.Write(group, begin.Add(time.Minute), "a"), nil)
 		expect.Equal(t, "the repeated time", repeat.Counts().MinTime, begin.UnixMilli())
 		repeats.RecordRepeat("t", age, client.Answer{Outcome: outcome, Status: 400})
 
@@ -128,7 +129,7 @@ func TestRepeatsAreLearnedForEachTenantFromADeliveredSample(t *testing.T) {
 
 func TestSearchForAScoutRestsOnlyForSafeRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var r probe.Repeats
+		r := probe.Repeats{Profile: profile.New(profile.Declared{})}
 		r.RecordRepeat("t", time.Second, client.Answer{Status: 204, Outcome: client.Delivered})
 		isDue := func(span time.Duration) bool {
 			_, isScoutDue := r.Check("t", span, time.Now().Add(-span).UnixMilli(), time.Now().UnixMilli())

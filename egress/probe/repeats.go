@@ -9,49 +9,34 @@ import (
 	"github.com/highlander-io/highlander/egress/backlog"
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/egress/payload"
+	"github.com/highlander-io/highlander/egress/profile"
 	"github.com/highlander-io/highlander/fsm"
 )
 
 const (
-	// SpanMax is the longest time between two samples of one series in a request.
-	SpanMax = 15 * time.Minute
-	// How long the result of a repeat stays valid if it was accepted, was refused, or got no response.
-	acceptedTTL, refusedTTL, noResponseTTL = time.Hour, 5 * time.Minute, 30 * time.Second
 	// scoutPause is how long safe requests are not searched for a scout after a search has found none.
 	scoutPause = 5 * time.Second
 	// RepeatFromLog looks back by at most lookBackEntries and lookBackAge, which covers the usual scrape intervals.
 	lookBackEntries, lookBackAge = 1024, 90 * time.Second
 )
 
-// Repeats tracks for each tenant whether the destination accepts samples that it already has, and up to what age. That
-// determines how much sample time a request may span per series and still be safe to retry. It is either configured, or
-// learned by resending a delivered sample after a newer sample of its series was delivered.
+// Repeats tests for each tenant whether the destination accepts samples that it already has, and up to what age. It
+// resends a delivered sample after a newer sample of its series was delivered, and records the result in the profile.
 type Repeats struct {
-	IsConfigured   bool          // the configuration sets the span, so nothing is learned
-	ConfiguredSpan time.Duration // the span that it allows
+	Profile *profile.Profile
 	// Claim is the configured out-of-order window. Samples that are currently within it need no test. Older samples may
 	// be accepted in order but refused as repeats, because another site has moved the storage's newest sample.
 	Claim *Claim
 
-	mu                sync.Mutex
-	hasResponded      bool
-	isVictoriaMetrics bool // or vmagent: neither refuses a sample for its time, so a repeat would show nothing
-	isIdentified      bool // more than its header shows that; it is asked only if a window is configured
-	product           client.Product
-	streamDedupFlag   string
-	askAgain          time.Time // when to ask for the product again
-	tenants           map[string]*tenantRepeats
+	mu      sync.Mutex
+	tenants map[string]*tenantRepeats
 	// ownAfter is the end of the log at the first delivery. Earlier entries may have gone to another account, or through
 	// other relabelling rules, so they supply no probe.
 	ownAfter uint64
 }
 
-// tenantRepeats is what one tenant has shown: limits such as the out-of-order window may be set for each.
+// tenantRepeats is the next test of one tenant.
 type tenantRepeats struct {
-	accepted  time.Duration // the highest age at which a repeat was accepted
-	isRefused bool
-	until     time.Time // when accepted and isRefused expire
-
 	isWanted bool // a repeat is due when a sample of the time dueAt is delivered
 	dueAt    int64
 	// maySearchLog is set until RepeatFromLog has searched for the repeat that is wanted.
@@ -62,8 +47,7 @@ type tenantRepeats struct {
 	reference
 }
 
-// lockTenant returns what is known about a tenant's repeats, with r.mu held: the caller must unlock it. It creates the
-// state if necessary, and clears a test result that has expired.
+// lockTenant returns a tenant's next test, with r.mu held: the caller must unlock it.
 func (r *Repeats) lockTenant(tenant string) *tenantRepeats {
 	r.mu.Lock()
 	if r.tenants == nil || len(r.tenants) > fsm.GroupsMax {
@@ -72,65 +56,15 @@ func (r *Repeats) lockTenant(tenant string) *tenantRepeats {
 	if r.tenants[tenant] == nil {
 		r.tenants[tenant] = &tenantRepeats{}
 	}
-	t := r.tenants[tenant]
-	if time.Now().After(t.until) {
-		t.accepted = 0
-		t.isRefused = false
-	}
-	return t
-}
-
-// mayLearn reports whether sending a repeat could show anything for a tenant. It cannot if the configuration sets the
-// span, if the destination accepts every sample anyway, or while a recent refusal is still valid.
-func (r *Repeats) mayLearn(t *tenantRepeats) bool {
-	return !r.IsConfigured && !r.acceptsAnyAge() && !t.isRefused
-}
-
-// acceptsAnyAge reports whether the destination is taken for VictoriaMetrics or vmagent where the age of samples matters.
-// A configured window goes untested only if more than the header says so, because a wrong one can lose a backlog.
-func (r *Repeats) acceptsAnyAge() bool {
-	return r.isVictoriaMetrics && (r.Claim == nil || r.isIdentified)
-}
-
-// AcceptsAnyAge reports whether a test of the out-of-order window would only store copies.
-func (r *Repeats) AcceptsAnyAge() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.acceptsAnyAge()
-}
-
-// takesAnyOrder reports whether the destination accepts samples in any order, as VictoriaMetrics does. A vmagent does
-// not count, because it forwards samples to a storage that may have no out-of-order window.
-func (r *Repeats) takesAnyOrder() bool { return r.acceptsAnyAge() && r.product != client.VMAgent }
-
-// longest returns the most sample time that a request may span per series, once repeats are accepted. That is SpanMax,
-// or half of the configured window if that is less: two such requests may be unfinished at once, and the older one must
-// still be within the window when it is retried.
-func (r *Repeats) longest() time.Duration {
-	if r.Claim == nil {
-		return SpanMax
-	}
-	return min(r.Claim.Window/2, SpanMax)
+	return r.tenants[tenant]
 }
 
 // Span returns the longest time between two samples of a series that may be planned into one request. Zero means one
-// sample per series; isOpen then reports whether a test may still allow more.
-//
-// A request whose response is lost is sent again. If it has several samples of a series, a storage without an out-of-order
-// window refuses that repeat. So the span is zero until the configuration or a test says that repeats are accepted. From then
-// on the longest span is planned, and Check holds back a request that needs more than has been tested.
+// sample per series; isOpen then reports whether a test may still allow more. Check holds back a request that needs more
+// than has been tested.
 func (r *Repeats) Span(tenant string) (span time.Duration, isOpen bool) {
-	t := r.lockTenant(tenant)
-	defer r.mu.Unlock()
-	switch {
-	case r.IsConfigured:
-		return min(r.ConfiguredSpan, SpanMax), false
-	case t.isRefused:
-		return 0, false
-	case r.takesAnyOrder(), t.accepted > 0, r.Claim.isUncontradicted(tenant):
-		return r.longest(), false
-	}
-	return 0, r.mayLearn(t)
+	allowed := r.Profile.RepeatsOf(tenant)
+	return allowed.Span, allowed.Span == 0 && allowed.MayTestRepeats
 }
 
 // Check reports whether a request is safe to retry, and so may be sent whole. span is the longest time between two of
@@ -140,38 +74,23 @@ func (r *Repeats) Span(tenant string) (span time.Duration, isOpen bool) {
 func (r *Repeats) Check(tenant string, span time.Duration, oldest, newest int64) (isSafe, isScoutDue bool) {
 	t := r.lockTenant(tenant)
 	defer r.mu.Unlock()
-	isClaimed := !t.isRefused && r.Claim.isUncontradicted(tenant)
-	if isClaimed && r.Claim.isWithin(oldest) {
+	allowed := r.Profile.RepeatsOf(tenant)
+	if allowed.TrustsWindow && r.Claim.isWithin(oldest) {
 		return true, false
 	}
-	isKnownSafe := r.isKnownSafe(t, span)
-	return isKnownSafe || isClaimed, r.needsScout(t, span, newest, isKnownSafe)
-}
-
-// isKnownSafe reports whether a request whose samples of one series are up to span apart is safe to retry, without
-// relying on a configured window. It is if the configuration sets the span, if the destination accepts samples in any
-// order, or if it has accepted a repeat of about that age (t.accepted).
-func (r *Repeats) isKnownSafe(t *tenantRepeats, span time.Duration) bool {
-	if r.IsConfigured {
-		return true
-	}
-	if r.takesAnyOrder() && !t.isRefused {
-		return true
-	}
-	return span <= t.accepted*5/4 // the requests of one backlog differ a little in their spans
+	return span <= allowed.SafeSpan || allowed.TrustsWindow, t.needsScout(allowed, span, newest)
 }
 
 // needsScout reports whether one series should be sent ahead of its request, so that one of its samples can be
-// repeated. t.accepted is the highest age at which a repeat was accepted so far. If the request is already known to be
-// safe, a scout only prepares for the next one, and is sent less eagerly.
-func (r *Repeats) needsScout(t *tenantRepeats, span time.Duration, newest int64, isKnownSafe bool) bool {
-	if !r.mayLearn(t) {
+// repeated. If the request is already known to be safe, a scout only prepares for the next one, and is sent less eagerly.
+func (t *tenantRepeats) needsScout(allowed profile.Repeats, span time.Duration, newest int64) bool {
+	if !allowed.MayTestRepeats {
 		return false
 	}
-	if t.accepted >= span*9/5 { // enough for two requests in flight
+	if allowed.TestedAge >= span*9/5 { // enough for two requests in flight
 		return false
 	}
-	if !isKnownSafe {
+	if span > allowed.SafeSpan {
 		return true
 	}
 	if time.Now().Before(t.scoutAgain) {
@@ -228,17 +147,15 @@ func (t *tenantRepeats) scheduleRepeatAfter(scout *Scout, id fsm.GroupID) {
 
 // RecordDelivered learns from a request that the destination has stored. If a repeat is due, it returns the probe and
 // the age of its sample. scout is nil unless the request is a scout, or a part of one.
-func (r *Repeats) RecordDelivered(request *payload.Request, scout *Scout, a client.Answer,
-) (repeat *payload.Request, age time.Duration) {
+func (r *Repeats) RecordDelivered(request *payload.Request, scout *Scout) (repeat *payload.Request, age time.Duration) {
 	t := r.lockTenant(request.Tenant)
 	defer r.mu.Unlock()
-	r.hasResponded, r.isVictoriaMetrics = true, a.IsVictoriaMetrics
 	// Schedule the repeat only now. Earlier, a request that finishes while the scout is in flight would supply a sample
 	// that has no newer delivered sample yet.
 	if scout != nil {
 		t.scheduleRepeatAfter(scout, request.Group())
 	}
-	if !r.mayLearn(t) || !t.isWanted {
+	if !t.isWanted || !r.Profile.RepeatsOf(request.Tenant).MayTestRepeats {
 		return nil, 0
 	}
 	for _, p := range request.Pieces {
@@ -261,7 +178,7 @@ func (r *Repeats) RepeatFromLog(ctx context.Context, tenant string, f *Finder) (
 		r.ownAfter = f.Log.State.Applied()
 	}
 	series, ownAfter := &testSeries{reference: t.reference}, r.ownAfter
-	isDue := r.mayLearn(t) && t.isWanted && t.maySearchLog && t.sample != nil
+	isDue := t.isWanted && t.maySearchLog && t.sample != nil && r.Profile.RepeatsOf(tenant).MayTestRepeats
 	if isDue {
 		t.maySearchLog = false
 	}
@@ -283,120 +200,9 @@ func (r *Repeats) RecordRepeat(tenant string, age time.Duration, a client.Answer
 	t := r.lockTenant(tenant)
 	defer r.mu.Unlock()
 	t.isWanted = t.isWanted && t.dueAt != math.MinInt64 // only a scout needs a repeat of its own
-	switch {
-	case isAccepted(a):
-		t.accepted = max(t.accepted, age)
-		t.until = time.Now().Add(acceptedTTL)
-	case a.Status == 0:
-		t.refuseFor(noResponseTTL)
-	default:
-		t.refuseFor(refusedTTL)
+	result := profile.Known(isAccepted(a))
+	if result == profile.No && a.Status == 0 {
+		result = profile.Unknown
 	}
-}
-
-// refuseFor treats repeats as refused for ttl, after which they may be tested again. Until then, the planner puts only
-// one sample of each series into a request, unless the configuration sets the span.
-func (t *tenantRepeats) refuseFor(ttl time.Duration) {
-	t.accepted = 0
-	t.isRefused = true
-	t.until = time.Now().Add(ttl)
-}
-
-// Summary reports, for the status, whether the destination accepts repeats, and whether that is known at all. A recent
-// refusal for any tenant makes the answer no, and so does a vmagent, whose storage is unknown. Without a refusal, the
-// answer is yes for VictoriaMetrics, with an uncontradicted claim, or once a repeat was accepted. A configured span
-// overrides all of that.
-func (r *Repeats) Summary() (areAccepted, isKnown bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.IsConfigured {
-		return r.ConfiguredSpan > 0, true
-	}
-	if r.acceptsAnyAge() && !r.takesAnyOrder() {
-		return false, true
-	}
-	_, isContradicted := r.Claim.Contradiction()
-	isKnown = r.acceptsAnyAge() || r.Claim != nil && !isContradicted
-	for _, t := range r.tenants {
-		if t.isRefused && time.Since(t.until) < refusedTTL {
-			return false, true
-		}
-		isKnown = isKnown || t.accepted > 0
-	}
-	return isKnown, isKnown
-}
-
-// RecordResponse learns from a response to an empty request whether the destination is VictoriaMetrics or vmagent.
-func (r *Repeats) RecordResponse(a client.Answer) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.hasResponded, r.isVictoriaMetrics = true, a.IsVictoriaMetrics
-}
-
-// HasResponded reports whether IsVictoriaMetrics is based on a response.
-func (r *Repeats) HasResponded() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.hasResponded
-}
-
-// IsVictoriaMetrics reports whether the last delivered request was answered by VictoriaMetrics or vmagent.
-func (r *Repeats) IsVictoriaMetrics() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.isVictoriaMetrics
-}
-
-// TakeProductQuery reports whether the caller should now ask which program the destination is, and if so postpones the
-// next query. That is needed only if response a has the header of VictoriaMetrics and vmagent.
-func (r *Repeats) TakeProductQuery(a client.Answer) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !a.IsVictoriaMetrics || time.Now().Before(r.askAgain) {
-		return false
-	}
-	r.askAgain = time.Now().Add(noResponseTTL)
-	return true
-}
-
-// RecordIdentity stores the result of client.AskIsVictoriaMetrics, which is not asked again for acceptedTTL.
-func (r *Repeats) RecordIdentity(isVictoriaMetrics bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.isIdentified = isVictoriaMetrics
-	r.askAgain = time.Now().Add(acceptedTTL)
-}
-
-// RecordProduct stores which program the destination's start page has identified, such as VictoriaMetrics or vmagent,
-// and the result of client.AskStreamDedup. They are not asked again for acceptedTTL, or for refusedTTL while there
-// is a flag, so that its problem clears soon after the flag is removed.
-func (r *Repeats) RecordProduct(p client.Product, streamDedupFlag string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.product, r.streamDedupFlag = p, streamDedupFlag
-	r.askAgain = time.Now().Add(acceptedTTL)
-	if streamDedupFlag != "" {
-		r.askAgain = time.Now().Add(refusedTTL)
-	}
-}
-
-// Product returns whether the destination is VictoriaMetrics or vmagent, according to its start page. It returns
-// UnknownProduct if that is not known, or if the last delivered request was answered by neither.
-func (r *Repeats) Product() client.Product {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.isVictoriaMetrics {
-		return client.UnknownProduct
-	}
-	return r.product
-}
-
-// StreamDedupFlag returns the flag that RecordProduct has stored, while VictoriaMetrics or vmagent still responds.
-func (r *Repeats) StreamDedupFlag() string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.isVictoriaMetrics {
-		return ""
-	}
-	return r.streamDedupFlag
+	r.Profile.RecordRepeat(tenant, age, result)
 }

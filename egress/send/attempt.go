@@ -13,6 +13,7 @@ import (
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/egress/flow"
 	"github.com/highlander-io/highlander/egress/payload"
+	"github.com/highlander-io/highlander/egress/profile"
 	"github.com/highlander-io/highlander/egress/verdict"
 	"github.com/highlander-io/highlander/internal/wire"
 )
@@ -89,8 +90,7 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 	s.Metrics.observeAnswer(a, samples, p.state.IsProbe || p.effort.splits.Load() > 0)
 	switch {
 	case a.Outcome == client.WrongProtocol:
-		s.Filter.RefusedTenant.Store(new(r.Tenant))
-		if wasKnown := s.Filter.IsOnlyV1.Swap(true); !wasKnown {
+		if before := s.Filter.V2RefusedFor.Swap(new(r.Tenant)); before == nil {
 			s.Logger.Warn("destination does not support remote write 2.0, sending 1.0", "err", a.String())
 		}
 		return a, ErrPlanAgain
@@ -107,26 +107,23 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 // send passes the body of r to the client, which checks the lease immediately before it sends.
 //
 // A session that began before the destination's first response has planned custom buckets of remote write 1.0 as they
-// are. VictoriaMetrics would confirm and misread them, so it is first found out who responds. A destination without
-// the header X-Server-Hostname is asked by a handshake.
+// are. Some storages would confirm and misread them, so it is first found out who responds.
 func (s *Sender) send(r *payload.Request, out client.Request) (client.Answer, error) {
-	if s.knewHandshake || !s.Filter.MayBeMisread(r) {
+	if s.planned == profile.ConvertForHandshake || !s.Filter.MayBeMisread(r) {
 		return s.Client.Send(s.inFlight, out), nil
 	}
-	heedsHeader := s.Filter.SendsClassic() // vmauth sends it too, and may be in front of a storage that reads 2.0
-	if heedsHeader && !s.Repeats.HasResponded() {
-		a, isFailing := s.askWhoResponds(r, out)
-		if isFailing {
+	if s.Filter.Allowed().CustomBuckets == profile.AskForHeader {
+		if a, isFailing := s.askWhoResponds(r, out); isFailing {
 			return a, nil
 		}
 	}
-	hasHeader := heedsHeader && s.Repeats.IsVictoriaMetrics()
-	for !hasHeader && !s.Client.AskHandshake(s.inFlight, r.Tenant) {
+	for s.Filter.Allowed().CustomBuckets == profile.AskForHandshake && !s.Client.AskHandshake(s.inFlight, r.Tenant) {
 		if a, isForRequest := s.sendWithoutHandshake(r, out); isForRequest {
 			return a, nil
 		}
 	}
-	if hasHeader && !s.knewProduct || s.Client.ShookHands() {
+	now := s.Filter.Allowed().CustomBuckets
+	if now == profile.ConvertForHandshake || now == profile.ConvertForHeader && s.planned < profile.Keep {
 		return client.Answer{}, ErrPlanAgain
 	}
 	return s.Client.Send(s.inFlight, out), nil
@@ -138,14 +135,14 @@ func (s *Sender) sendWithoutHandshake(r *payload.Request, out client.Request) (a
 	if r.HasCustomBuckets() {
 		switch a, isTelling := s.sendWithoutHistograms(r, out); {
 		case a.Outcome == client.Delivered:
-			s.Client.RecordDeliveredWithoutHandshake()
+			s.Client.Profile().RecordDeliveredWithoutHandshake()
 			return a, false
 		case isTelling && verdict.IsFailure(a):
 			return a, true
 		}
 	}
 	if a = s.Client.Send(s.inFlight, out); a.Outcome == client.Delivered {
-		s.Client.RecordDeliveredWithoutHandshake()
+		s.Client.Profile().RecordDeliveredWithoutHandshake()
 	}
 	return a, true
 }
@@ -172,16 +169,16 @@ func withoutSamples(out client.Request) client.Request {
 // whose storage returns at any moment. A float sample of r, which no storage misreads, then tells these apart.
 func (s *Sender) askWhoResponds(r *payload.Request, out client.Request) (a client.Answer, isFailing bool) {
 	a = s.Client.Send(s.inFlight, withoutSamples(out))
-	if a.Status == http.StatusInternalServerError && !a.IsVictoriaMetrics {
+	if a.Status == http.StatusInternalServerError && !a.NamesHost {
 		if out.Body, out.Samples = firstFloatOf(r), 1; out.Body == nil {
 			return a, false
 		}
 		a = s.Client.Send(s.inFlight, out)
 	}
-	if verdict.IsFailure(a) && !a.IsVictoriaMetrics {
+	if verdict.IsFailure(a) && !a.NamesHost {
 		return a, true
 	}
-	s.Repeats.RecordResponse(a)
+	s.Client.Profile().RecordHeader(a.NamesHost)
 	return a, false
 }
 

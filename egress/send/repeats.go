@@ -12,6 +12,7 @@ import (
 	"github.com/highlander-io/highlander/egress/flow"
 	"github.com/highlander-io/highlander/egress/payload"
 	"github.com/highlander-io/highlander/egress/probe"
+	"github.com/highlander-io/highlander/egress/profile"
 	"github.com/highlander-io/highlander/egress/verdict"
 	"github.com/highlander-io/highlander/fsm"
 )
@@ -21,7 +22,7 @@ import (
 // of order, which can hide that one ingester has not stored its series. If that is not known yet, it first delivers one
 // series as a scout, and a repeat of that series' sample then decides.
 func (s *Sender) makeRepeatable(ctx context.Context, p *part) (payload.Division, error) {
-	r, span := p.request, min(p.request.Span(), probe.SpanMax)
+	r, span := p.request, min(p.request.Span(), profile.SpanMax)
 	if span == 0 || p.scout != nil {
 		return r.Whole(), nil
 	}
@@ -87,7 +88,7 @@ func (s *Sender) sendScout(ctx context.Context, p *part) error {
 	})
 	scout := *p
 	scout.request = parts[1]
-	scout.scout = &probe.Scout{Hash: best.Hash, Newest: best.Newest, Span: min(r.Span(), probe.SpanMax)}
+	scout.scout = &probe.Scout{Hash: best.Hash, Newest: best.Newest, Span: min(r.Span(), profile.SpanMax)}
 	r.Pieces = parts[0].Pieces
 	return s.deliver(ctx, &scout)
 }
@@ -110,13 +111,11 @@ func (s *Sender) isScoutTooOld(ctx context.Context, r *payload.Request, scout pa
 
 // repeatIfDue is called after each delivery. It lets Claim and Repeats pick delivered samples that they can send again
 // later, and if a test of repeats is due, sends that sample and records the response. A repeat that keeps failing
-// counts as refused. When needed, it also asks whether the destination is VictoriaMetrics or vmagent.
+// counts as refused. When needed, it also asks which program responds.
 func (s *Sender) repeatIfDue(ctx context.Context, delivered *part, a client.Answer) (err error) {
-	if s.Repeats.TakeProductQuery(a) {
-		s.askProduct(ctx, delivered.request.Tenant)
-	}
+	s.Client.Identify(ctx, delivered.request.Tenant, a)
 	s.Claim.RecordDelivered(delivered.request)
-	sample, age := s.Repeats.RecordDelivered(delivered.request, delivered.scout, a)
+	sample, age := s.Repeats.RecordDelivered(delivered.request, delivered.scout)
 	isFromLog := sample == nil
 	if isFromLog {
 		sample, age = s.Repeats.RepeatFromLog(ctx, delivered.request.Tenant, s.Finder)
@@ -141,20 +140,6 @@ func (s *Sender) repeatIfDue(ctx context.Context, delivered *part, a client.Answ
 		return nil
 	}
 	return err
-}
-
-// askProduct follows a response with the header of VictoriaMetrics. Without a configured window, it tells VictoriaMetrics
-// from vmagent. With one, it tells both from a proxy in front of a storage whose window must be tested.
-func (s *Sender) askProduct(ctx context.Context, tenant string) {
-	if s.Claim != nil {
-		if is, hasResponded := s.Client.AskIsVictoriaMetrics(ctx, tenant); hasResponded {
-			s.Repeats.RecordIdentity(is)
-		}
-		return
-	}
-	if product, hasResponded := s.Client.AskProduct(ctx); hasResponded {
-		s.Repeats.RecordProduct(product, s.Client.AskStreamDedup(ctx))
-	}
 }
 
 // checkAgainAfter is the pause after a check that has not confirmed the window.
@@ -191,11 +176,11 @@ func (s *Sender) FinishWindowTest(ctx context.Context, l *probe.WindowTest) bool
 }
 
 // WatchClaim sends the checks of the window that become due, until ctx is done. They find out whether the storage
-// really has the configured window. None is sent while the lane is not being accepted, or to VictoriaMetrics, which
+// really has the configured window. None is sent while the lane is not being accepted, or to a storage that
 // accepts every sample.
 func (s *Sender) WatchClaim(ctx context.Context) error {
 	for flow.Sleep(ctx, time.Second) == nil {
-		if !s.Health.IsAccepting() || s.Repeats.AcceptsAnyAge() {
+		if !s.Health.IsAccepting() || !s.Client.Profile().Allowed().MayTestWindow {
 			continue
 		}
 		if _, err := s.sendRound(ctx, s.Claim.TakeDue(s.Filter.OldestAllowed())); err != nil {

@@ -34,6 +34,7 @@ import (
 	"github.com/highlander-io/highlander/egress/flow"
 	"github.com/highlander-io/highlander/egress/payload"
 	"github.com/highlander-io/highlander/egress/probe"
+	"github.com/highlander-io/highlander/egress/profile"
 	"github.com/highlander-io/highlander/egress/verdict"
 	"github.com/highlander-io/highlander/fsm"
 )
@@ -73,10 +74,8 @@ type Sender struct {
 	inFlight  context.Context // cancelling it cancels the requests in flight
 	splits    *rate.Limiter
 	uncovered uncovered
-	// knewProduct is set if the destination had responded before the session began to plan.
-	knewProduct bool
-	// knewHandshake is set if the destination had by then answered the handshake of VictoriaMetrics.
-	knewHandshake bool
+	// planned is how custom buckets were treated when the session began to plan.
+	planned profile.CustomBuckets
 
 	comparing      sync.Mutex    // held while a neighbour is tried
 	lastFarSearch  time.Time     // when a neighbour far ahead was last searched for
@@ -96,7 +95,7 @@ func New(ctx context.Context, d Deps) *Sender {
 	return &Sender{
 		Deps: d, inFlight: ctx, splits: rate.NewLimiter(splitsPerSecond, splitsBurst), proving: make(chan struct{}, 1),
 		provenUpTo: map[fsm.GroupID]uint64{}, scouting: map[string]chan struct{}{},
-		floors: map[fsm.GroupID]*ageFloor{}, knewProduct: d.Repeats.HasResponded(), knewHandshake: d.Client.ShookHands(),
+		floors: map[fsm.GroupID]*ageFloor{}, planned: d.Filter.Allowed().CustomBuckets,
 	}
 }
 
