@@ -16,7 +16,7 @@ const goodFor, badFor, unansweredFor = time.Hour, 5 * time.Minute, 30 * time.Sec
 // handshakesMax is how often the handshake may fail while the request that follows it is delivered.
 const handshakesMax = 3
 
-// Profile holds what one destination has shown under its present settings. Only its methods change that, and they may
+// Profile holds what one destination has shown to this leader, under its present settings. Only its methods change that, and they may
 // be called concurrently.
 type Profile struct {
 	declared Declared
@@ -246,10 +246,11 @@ func (p *Profile) RecordWindowFixed(tenant string) {
 	p.record(func() { delete(p.contradictions, p.Database(tenant)) })
 }
 
-// Forget begins a new leadership. What the storage has shown about protocols stays.
+// Forget begins a new leadership. The storage may have been replaced while another node led.
 func (p *Profile) Forget() {
 	p.record(func() {
-		p.shown = Shown{ShakesHands: p.shown.ShakesHands, IsHighlander: p.shown.IsHighlander, RefusesV2: p.shown.RefusesV2}
+		p.shown = Shown{}
+		p.failedHandshakes = 0
 		p.askAgain = time.Time{}
 		clear(p.repeats)
 		clear(p.contradictions)
