@@ -17,6 +17,8 @@ var (
 	ErrNotLeader = errors.New("this node is not the leader")
 	// ErrUncertain means that the proposal may be committed, now or later, or never.
 	ErrUncertain = errors.New("outcome unknown")
+	// ErrStopped means that this node is shutting down.
+	ErrStopped = errors.New("this node is shutting down")
 	// ErrUnknownNode means that a request names a node that is not in the cluster. The error's text lists the nodes of the cluster.
 	ErrUnknownNode = errors.New("no such node")
 	// ErrLeft means that this node has left its cluster for good. It can start again only with the option rejoin, as a new node.
@@ -29,10 +31,15 @@ var (
 	errNoRoom         = raftstore.ErrNoRoom
 	errLeadershipLost = errors.New("leadership lost")
 	errRemoved        = errors.New("this node was removed from its cluster")
-	errStopped        = errors.New("this node is shutting down")
 	// errRefused means that another node has refused a request, and would refuse it again.
 	errRefused = errors.New("refused")
 )
+
+// MayPassAtNextLeader reports whether an error may be due to a change of leader.
+func MayPassAtNextLeader(err error) bool {
+	return errors.Is(err, ErrNotLeader) || errors.Is(err, ErrUncertain) || errors.Is(err, errLeadershipLost) ||
+		errors.Is(err, ErrStopped)
+}
 
 // Future is the outcome of a proposal, which may not be known yet. Wait may be called once.
 type Future struct {

@@ -7,6 +7,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/ingest/commit"
 	"github.com/highlander-io/highlander/ingest/decode"
 	"github.com/highlander-io/highlander/ingest/standby"
 	"github.com/highlander-io/highlander/ingest/tracker"
@@ -74,6 +76,8 @@ type Answer struct {
 	Backlog string // the periods of the sender's undelivered samples as JSON, if it has asked for them
 	Written WrittenCounts
 	HangUp  bool // close the connection after the answer, because the body was not read, or another node may do better
+	// IsLeaderChanging says that the outcome is Unavailable because the node does not lead, or is stopping.
+	IsLeaderChanging bool
 }
 
 // WrittenCounts are the numbers of samples, histograms and exemplars that the answer to a remote write 2.0 request reports as written.
@@ -113,7 +117,8 @@ func AnswerFor(err error) Answer {
 	}
 	switch e, is := errors.AsType[*decode.BodyError](err); {
 	case !is:
-		return Answer{Outcome: Unavailable, Reason: err.Error()}
+		isLeaderChanging := errors.Is(err, commit.ErrNoLeader) || cluster.MayPassAtNextLeader(err)
+		return Answer{Outcome: Unavailable, Reason: err.Error(), IsLeaderChanging: isLeaderChanging}
 	case e.IsTooLarge:
 		return Answer{Outcome: TooLarge, Reason: e.Reason}
 	default:
