@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	raft "github.com/highlander-io/highlander/cluster"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -32,6 +33,17 @@ func TestFollowerHoldsARequestWhileTheLeaderChanges(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestFollowerHoldsADividedRequestWhileTheLeaderChanges(t *testing.T) {
+	t.Parallel()
+	run(t, 2, func(c *cluster) {
+		c.nodes[1].expect(204, c.both("a", false))
+		pass(time.Second)
+		c.once(1, func() error { return raft.ErrNotLeader })
+		c.nodes[1].expect(204, c.both("a", false))
+		c.nodes[1].idle()
+	})
 }
 
 func TestFollowerHoldsRequestsForTwoSecondsOfEachChange(t *testing.T) {

@@ -133,6 +133,7 @@ func combineAnswers(answers []Answer) (all Answer) {
 		if a.Outcome > all.Outcome {
 			all.Outcome, all.Reason = a.Outcome, a.Reason
 		}
+		all.IsLeaderChanging = all.IsLeaderChanging || a.IsLeaderChanging
 		for i, n := range a.Written {
 			all.Written[i] += n
 		}
