@@ -88,6 +88,8 @@ type Allowed struct {
 	// IsOnlyV1 says that the storage gets only remote write 1.0, and so custom buckets of 2.0 as classic series.
 	IsOnlyV1      bool
 	CustomBuckets CustomBuckets
+	// MayAskHandshake says that the handshake can settle CustomBuckets, also if the request for the header has failed.
+	MayAskHandshake bool
 	// ReadsZstd says that zstd can be advised, because the storage reads it and the operator has made no choice.
 	ReadsZstd bool
 	// StreamDedupFlag is the flag with which the storage keeps only one sample of a series per interval of arrival.
@@ -152,11 +154,13 @@ func Decide(d Declared, s Shown) Allowed {
 	acceptsAnyAge := s.NamesHost == Yes && (!d.reliesOnWindow() || s.IsIdentified)
 	// If all sources send 1.0, only the handshake shows that VictoriaMetrics does not read 2.0.
 	isOnlyV1 := d.Protocol == wire.V1 || s.RefusesV2 || s.ShakesHands == Yes
+	customBuckets := decideCustomBuckets(s, isOnlyV1)
 	return Allowed{
-		Repeats:       decideRepeats(d, s, acceptsAnyAge),
-		Order:         decideOrder(d, s, acceptsAnyAge),
-		IsOnlyV1:      isOnlyV1,
-		CustomBuckets: decideCustomBuckets(s, isOnlyV1),
+		Repeats:         decideRepeats(d, s, acceptsAnyAge),
+		Order:           decideOrder(d, s, acceptsAnyAge),
+		IsOnlyV1:        isOnlyV1,
+		CustomBuckets:   customBuckets,
+		MayAskHandshake: s.ShakesHands == Unknown && !customBuckets.IsConverted(),
 		// A highlander behind vmauth has the header too.
 		ReadsZstd:       !d.HasCompression && (s.NamesHost == Yes || s.ShakesHands == Yes) && s.IsHighlander != Yes,
 		StreamDedupFlag: s.StreamDedupFlag,

@@ -31,6 +31,10 @@ func TestWhoRespondsIsAskedBeforeCustomBucketsAreSent(t *testing.T) {
 	}
 }
 
+func TestHandshakeFollowsAFailedRequestForTheHeader(t *testing.T) {
+	expect.Equal(t, "it is asked", profile.Decide(profile.Declared{Protocol: wire.V1}, profile.Shown{}).MayAskHandshake, true)
+}
+
 func TestResultOfARepeatExpires(t *testing.T) {
 	for result, lasts := range map[profile.Fact]time.Duration{
 		profile.Yes: time.Hour, profile.No: 5 * time.Minute, profile.Unknown: 30 * time.Second,

@@ -117,7 +117,7 @@ func (s *Sender) send(r *payload.Request, out client.Request) (client.Answer, er
 			return a, nil
 		}
 	}
-	for s.Filter.Allowed().CustomBuckets == profile.AskForHandshake && !s.Client.AskHandshake(s.inFlight, r.Tenant) {
+	for s.Filter.Allowed().MayAskHandshake && !s.Client.AskHandshake(s.inFlight, r.Tenant) {
 		if a, isForRequest := s.sendWithoutHandshake(r, out); isForRequest {
 			return a, nil
 		}
