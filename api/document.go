@@ -199,6 +199,8 @@ type GroupStatus struct {
 	Silent bool `json:"silent,omitempty"`
 	// OngoingGap is true if the group is one of GapSummary.SilentGroups. That begins some minutes before a site is Silent.
 	OngoingGap bool `json:"ongoing_gap,omitempty"`
+	// ForgottenSamples is the part of Samples.Received that came from sources which are no longer listed.
+	ForgottenSamples uint64 `json:"forgotten_samples,omitzero"`
 	// Report is absent unless the group is a site that has reported its state.
 	Report *SiteReport `json:"report,omitempty"`
 }

@@ -155,19 +155,17 @@ func GroupIn(doc *api.Document, tenant, group string) *api.GroupStatus {
 
 // DescribeGroup converts the status of a group for package replicas.
 func DescribeGroup(g *api.GroupStatus, now time.Time) replicas.KnownGroup {
+	hasHadReplicas := g.Standby.Requests > 0 || g.Epoch > 1
 	known := replicas.KnownGroup{Sending: g.SendingSources(now)}
-	var received, standbyRequests uint64
+	standbyRequests := uint64(0)
 	for i := range g.Sources {
 		source := &g.Sources[i]
-		received += source.Received
 		standbyRequests += source.StandbyRequests
 		if source.IsSilent(now) {
 			known.Silent = append(known.Silent, source.Name)
 		}
 	}
-	// The counters of a group keep what a forgotten source has sent.
-	hasHadReplicas := g.Standby.Requests > 0 || g.Epoch > 1
-	known.HasForgottenReplica = hasHadReplicas && (g.Samples.Received > received || g.Standby.Requests > standbyRequests)
+	known.HasForgottenReplica = hasHadReplicas && (g.ForgottenSamples > 0 || g.Standby.Requests > standbyRequests)
 	return known
 }
 

@@ -255,8 +255,8 @@ func (r *Reporter) groupStatus(groups []fsm.Group, tables []ingest.FillStatus) [
 			},
 			Switchovers:   make([]api.Switchover, len(history)),
 			MissedScrapes: missed.total, LastMissedAt: missed.last,
-			AcceptedPerSecond: rates[group.ID],
-			Site:              view.groups[group.ID].Site, Silent: view.groups[group.ID].Silent,
+			AcceptedPerSecond: rates[group.ID], ForgottenSamples: forgottenSamples(&group),
+			Site: view.groups[group.ID].Site, Silent: view.groups[group.ID].Silent,
 		}
 		list[i].Site = observedPart(&list[i]).isSite(sites)
 		list[i].SetReport(cmp.Or(r.deps.Ingest.SiteReport(group.ID), view.groups[group.ID].Report, r.saved.Load()[group.ID]))
@@ -275,6 +275,15 @@ func (r *Reporter) groupStatus(groups []fsm.Group, tables []ingest.FillStatus) [
 		}
 	}
 	return list
+}
+
+// forgottenSamples returns api.GroupStatus.ForgottenSamples. The counters of a group keep what such sources have sent.
+func forgottenSamples(g *fsm.Group) uint64 {
+	left := g.Samples.Received
+	for i := range g.Sources {
+		left -= min(left, g.Sources[i].Received)
+	}
+	return left
 }
 
 // historyShown returns how many of its latest switchovers each group shows.

@@ -14,7 +14,7 @@ func TestSingleServerWithPathsIsAWholeGroup(t *testing.T) {
 	w := newPlainWorld(t).start()
 	now := time.Now()
 	status := api.GroupStatus{
-		Epoch: 1, Standby: api.StandbyRequests{Requests: 100},
+		Epoch: 1, Standby: api.StandbyRequests{Requests: 100}, Samples: api.GroupSamples{Received: 216}, // of a refill
 		Sources: []api.SourceStatus{{Name: "1", LastRequestAt: now, StandbyRequests: 100}},
 	}
 	w.options.Servers = w.options.Servers[1:]
@@ -25,14 +25,11 @@ func TestSingleServerWithPathsIsAWholeGroup(t *testing.T) {
 }
 
 func TestCountersShowAForgottenReplica(t *testing.T) {
-	for name, survivor := range map[string]api.SourceStatus{
-		"the standby is forgotten":        {Received: 1000},
-		"the current source is forgotten": {Received: 400, StandbyRequests: 100},
+	for name, status := range map[string]api.GroupStatus{
+		"the standby is forgotten":        {Sources: []api.SourceStatus{{}}},
+		"the current source is forgotten": {Sources: []api.SourceStatus{{StandbyRequests: 100}}, ForgottenSamples: 600},
 	} {
-		status := api.GroupStatus{
-			Epoch: 1, Samples: api.GroupSamples{Received: 1000}, Standby: api.StandbyRequests{Requests: 100},
-			Sources: []api.SourceStatus{survivor},
-		}
+		status.Standby.Requests = 100
 		expect.Equal(t, name, verify.DescribeGroup(&status, time.Now()).HasForgottenReplica, true)
 	}
 }
