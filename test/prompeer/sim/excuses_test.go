@@ -27,6 +27,7 @@ const (
 	secondMarker  excuse = "second-marker"
 	unendedForm   excuse = "unended-form"
 	firstFailure  excuse = "first-failure"
+	ownTarget     excuse = "own-target"
 	lostBuffer    excuse = "lost-buffer"
 	noFills       excuse = "no-fills"
 	lateStandby   excuse = "late-standby"
@@ -48,7 +49,6 @@ const (
 	refusedAnyway excuse = "refused-anyway"
 	storageFails  excuse = "storage-fails"
 	justResumed   excuse = "just-resumed"
-	ownTarget     excuse = "own-target"
 	slowExporter  excuse = "slow-exporter"
 	noWindow      excuse = "no-window"
 	expired       excuse = "expired"
@@ -58,16 +58,15 @@ const (
 var exceptions = []excuse{
 	lostShard, lostBuffer, noFills, lateStandby, clockSkew, wrongMajority, clockWasAhead, oldVersion, newRules,
 	splitMarkers, unclearReset, failingGroup, slowSearch, probedSeries, gapEdge, sharedUp, splitScrape, secondMarker,
-	unendedForm, firstFailure,
+	unendedForm, firstFailure, ownTarget,
 }
 
 // ordinaryExceptions are the exceptions that an ordinary world may need.
-var ordinaryExceptions = []excuse{lostShard, gapEdge, sharedUp, splitScrape, secondMarker, unendedForm, firstFailure}
+var ordinaryExceptions = []excuse{lostShard, gapEdge, sharedUp, splitScrape, secondMarker, unendedForm, firstFailure, ownTarget}
 
 // bounds are the cases that no promise covers, because no product could do better. They hold in every world.
 var bounds = []excuse{
 	standIn, noRoom, aloneAtEdge, neverEnded, refusedAnyway, storageFails, justResumed, slowExporter, noWindow, expired,
-	ownTarget,
 }
 
 func (w *world) allows(why excuse) bool {
