@@ -195,7 +195,7 @@ func newSiteRow(g *GroupStatus, now time.Time) SiteRow {
 	row.Nodes = fmt.Sprintf("%d of %d", r.NodesUp, r.Nodes)
 	row.Disk = siteDiskText(g, now)
 	row.TooOld = siteTooOldText(g, now)
-	row.IsAging = row.TooOld != "" && g.isSiteWaiting(now)
+	row.IsAging = row.TooOld != "" && g.isSiteWaiting(now) && g.siteRank(now) != siteHealthy
 	row.Backlog = "none"
 	if r.BacklogSeconds >= 10 {
 		row.Backlog = humanize.Seconds(float64(r.BacklogSeconds)) + ", " + humanize.Size(r.BacklogBytes)
