@@ -139,7 +139,7 @@ func TestSettingsPageShowsRealOutput(t *testing.T) {
 	t.Parallel()
 	s := newTranscript(t, "docs/guide/settings.md")
 	unused := harness.Address(harness.FreePort())
-	node := harness.NewNode(t, "n1", harness.DestinationAt("lts", "http://"+unused)).Start().WaitReady()
+	node := harness.NewNode(t, "n1", harness.DestinationAt("lts", "http://"+unused+"/api/v1/write")).Start().WaitReady()
 	configure(t, node, replaceTexts(t, blockAfterMark(t, s.page, "settings"),
 		"lts.example", unused, "a:9090", unused+"/a", "b:9090", unused+"/b"))
 	node.WriteConfig()

@@ -149,16 +149,18 @@ func (s *recipeServer) writeTo(entries ...string) {
 	expect.Eventually(s.t, "the reload of "+s.name, func() error {
 		return expect.ErrorUnless(strings.Count(s.Output(), reloaded) > before, "%s", s.Output())
 	})
-	s.awaitSent()
+	s.awaitSent(len(entries))
 }
 
 // awaitSent waits until every entry of the server has delivered a sample from after the call. None may have failed.
-func (s *recipeServer) awaitSent() {
+func (s *recipeServer) awaitSent(entries int) {
 	now := time.Now().Unix()
 	sent := regexp.MustCompile(`(?m)^prometheus_remote_storage_queue_highest_sent_timestamp_seconds.* (\S+)$`)
 	expect.Eventually(s.t, "new samples from "+s.name, func() error {
 		metrics, err := harness.Get("http://" + s.web + "/metrics")
-		for _, found := range sent.FindAllStringSubmatch(metrics, -1) {
+		all := sent.FindAllStringSubmatch(metrics, -1) // an entry has no such metric before its first request
+		err = errors.Join(err, expect.ErrorUnless(len(all) == entries, "%d of %d entries have sent", len(all), entries))
+		for _, found := range all {
 			var at float64
 			_, _ = fmt.Sscan(found[1], &at)
 			err = errors.Join(err, expect.ErrorUnless(at > float64(now), "%s", found[0]))
@@ -210,8 +212,8 @@ func TestRecipesForSeveralPairs(t *testing.T) {
 		c.startNode(name)
 	}
 	c.startProxy()
-	prodA.awaitSent()
-	prodB.awaitSent()
+	prodA.awaitSent(1)
+	prodB.awaitSent(1)
 	c.await(blockAfterMark(t, clustersGuide, "web-status"), "prod")
 	awaitStatus(t, "http://monitor:monitor-secret@"+recipeHosts+"9:6747/api/v1/write", http.StatusForbidden)
 
