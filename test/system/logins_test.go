@@ -1,6 +1,7 @@
 package system
 
 import (
+	"bytes"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -35,7 +36,14 @@ func TestFollowerWithOtherLoginsIsReportedAndExplainsItsGap(t *testing.T) {
 
 	const users = "basic_auth_users: {b: $2a$04$gj8tHOB4IBOZvZyIXDmfQuPMtsEbypj43DI7IIG1Jj8oCUZukP9r6}"
 	expect.NoError(t, os.WriteFile(filepath.Join(dir, follower.ID), []byte(users), 0o600))
-	expect.Equal(t, "status", writeUp(follower, 0), http.StatusUnauthorized)
+	body := bytes.NewReader(harness.EncodeV1([]harness.Point{harness.NewPoint("__name__", "up")}))
+	url := follower.WriteURL() + "?highlander_group=g&highlander_source=a"
+	denied := expect.Value(http.NewRequestWithContext(t.Context(), http.MethodPost, url, body))
+	denied.Header.Set("Content-Encoding", "snappy") // without it, a rejected request is taken for a browser's
+	response, err := http.DefaultClient.Do(denied)
+	expect.NoError(t, err)
+	expect.NoError(t, response.Body.Close())
+	expect.Equal(t, "status", response.StatusCode, http.StatusUnauthorized)
 	expect.Equal(t, "status", writeUp(leader, 40*time.Second), http.StatusNoContent)
 	expect.Eventually(t, "the warnings and the gap", func() error {
 		said := leader.Command("status").Stdout + leader.Command("gap", "list", "--output", "json").Stdout
