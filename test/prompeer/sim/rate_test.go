@@ -14,7 +14,7 @@ var byRate = flag.Bool("by-rate", false, "with -ordinary: fail only for a lost s
 
 const (
 	// publishedRate is the share of ordinary worlds that fail or meet a known fault, according to docs/guarantees.md.
-	publishedRate = 0.012
+	publishedRate = 0.01
 	// falseAlarmChance is how often a run may exceed its limit although the true rate is the published one.
 	falseAlarmChance = 0.02
 )
