@@ -113,7 +113,7 @@ type Repeats struct {
 	AreRuledOut bool
 }
 
-// Order says whether newer samples may be sent before older ones.
+// Order describes how far newer samples may be sent ahead of older ones.
 type Order struct {
 	// Reach is how far new samples may get ahead of a backlog. Reason says why that is trusted, or else why it is zero.
 	Reach  time.Duration
