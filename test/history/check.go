@@ -11,6 +11,8 @@ import (
 type Rules struct {
 	// Repeats allows samples to arrive twice (H5), because the leader changed or an answer of the storage was lost.
 	Repeats bool
+	// Relayed allows a test of repeats to share a request (H5), because a central highlander passes it on like any sample.
+	Relayed bool
 	// Backfill allows samples of a standby to arrive (H3), because a switchover may fill a gap with buffered samples.
 	Backfill bool
 	// PerSource checks order and growing values (H4 and H7) for each source alone, because samples of two sources may overlap in time.
@@ -131,10 +133,13 @@ func (c *checker) checkReceived(s Sample) {
 		return
 	}
 	if from.received {
-		isProbe := c.alone[s] > 0 && c.heads[c.headKey(s, from.source)].Time > s.Time && c.probes < RepeatProbesMax
+		wasAlone := c.alone[s] > 0
+		isProbe := (wasAlone || c.rules.Relayed) && c.heads[c.headKey(s, from.source)].Time > s.Time && c.probes < RepeatProbesMax
 		if isProbe {
-			c.alone[s]--
 			c.probes++
+		}
+		if isProbe && wasAlone {
+			c.alone[s]--
 		}
 		if !c.rules.Repeats && !isProbe {
 			c.report(Repeated, from.source, s, "arrived before")

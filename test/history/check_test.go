@@ -99,6 +99,10 @@ func TestCheckFindsEachPlantedViolation(t *testing.T) {
 			repeatAlone(h, h.Received[:1])
 			insertReceived(h, 12, h.Received[0])
 		}, []Kind{Repeated}},
+		{"H5 a relayed test of repeats", Rules{Relayed: true}, func(h *History) { insertReceived(h, 12, h.Received[3]) }, nil},
+		{"H5 one relayed test of repeats too many", Rules{Relayed: true}, func(h *History) {
+			h.Received = append(h.Received, h.Received[:RepeatProbesMax+1]...)
+		}, []Kind{Repeated}},
 		{"H6 two sources", Rules{Backfill: true}, func(h *History) { insertReceived(h, 20, h.Requests[3].Samples[0]) }, []Kind{TwoSources}},
 		{"H6 two sources, uncertain", Rules{}, func(h *History) { insertReceived(h, 20, h.Requests[9].Samples[1]) }, []Kind{TwoSources}},
 		{"H6 two sources even where they overlap", Rules{Backfill: true, PerSource: true, Repeats: true},

@@ -31,6 +31,7 @@ func TestProxyThatDamagesCompactBodiesCostsNoSample(t *testing.T) {
 	to := harness.DestinationAt("lts", proxy.URL+"/api/v1/write?highlander_group=east&highlander_source=site")
 	to["compression"] = "compact"
 	r.SetDestinations(to)
+	r.Rules.Relayed = true
 	r.Start().Source("a").Start()
 	waitSent := func(encoding string) {
 		sent := func(m harness.Metrics) float64 {
