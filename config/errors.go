@@ -84,7 +84,11 @@ func joinErrors(errs []*Error) error {
 // suggestName returns the valid name that is most similar to a wrong one, as a part of an error text. If none is similar, it lists all
 // valid names.
 func suggestName(wrong string, valid []string) string {
-	if name, ok := Nearest(wrong, valid); ok {
+	name, ok := Nearest(wrong, valid)
+	if ok && strings.HasSuffix(wrong, "_file") && !strings.Contains(name, "file") { // the path would become the secret
+		return fmt.Sprintf("; %q cannot be read from a file", name)
+	}
+	if ok {
 		return fmt.Sprintf("; did you mean %q?", name)
 	}
 	valid = slices.Sorted(slices.Values(valid))
