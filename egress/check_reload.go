@@ -39,6 +39,9 @@ func (e *Egress) checkReload(next map[string]*target) error {
 		}
 	}
 	c := r.compare(next, func(*fsm.Destination) bool { return false })
+	if err := checkCount(c, r); err != nil {
+		return err
+	}
 	if level := e.options.State.FeatureLevel(); level < fsm.Level10 {
 		if what := e.describeRecord(ctx, c, r); what != "" {
 			return fmt.Errorf("%s %s", what, needsLevel10)
@@ -50,6 +53,21 @@ func (e *Egress) checkReload(next map[string]*target) error {
 		}
 	}
 	return e.checkNewNames(c, r)
+}
+
+// checkCount refuses destinations that the state has no room for, because their samples would not be kept.
+func checkCount(c *fsm.Configure, r registry) error {
+	total := len(r)
+	for _, to := range c.Destinations {
+		if r[to.Name] == nil && to.FormerName == "" {
+			total++
+		}
+	}
+	if total > fsm.DestinationsMax {
+		return fmt.Errorf("remote_write: %w: expected at most %d destinations, got %d; a removed destination counts until "+
+			"`highlander destination forget`", fsm.ErrLimit, fsm.DestinationsMax, total)
+	}
+	return nil
 }
 
 // NewURL is a destination whose backlog a reload sends to another URL.
