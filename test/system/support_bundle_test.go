@@ -120,7 +120,7 @@ func TestSupportBundleNeedsNoLeader(t *testing.T) {
 	n.Must("support-bundle", file)
 	files := unpackBundle(t, string(expect.Value(os.ReadFile(file))))
 	expect.Equal(t, "files", names(files), "config.yml cpu.pprof destinations/lts.json gaps.json goroutines.txt heap.pprof "+
-		"history.json metrics.txt status.json version.txt wal.json")
+		"history.json leaks.txt metrics.txt status.json version.txt wal.json")
 	requireText(t, files["metrics.txt"], "highlander_raft_leader 0")
 
 	n.Kill()

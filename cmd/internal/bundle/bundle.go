@@ -50,6 +50,7 @@ func Collect(ctx context.Context, node *apiclient.Client, local ...File) Bundle 
 		"gaps.json":      api.GapsPath,
 		"history.json":   "/v1/history",
 		"goroutines.txt": "/debug/pprof/goroutine?debug=2",
+		"leaks.txt":      "/debug/pprof/goroutineleak?debug=1",
 		"heap.pprof":     "/debug/pprof/heap",
 		"cpu.pprof":      "/debug/pprof/profile?seconds=5",
 	} {
