@@ -20,7 +20,6 @@ const LateBodyMax = 8 << 20
 
 // LateStatus is what a client needs to know before it sends late samples, and while they wait for delivery.
 type LateStatus struct {
-	HasLeases    bool              `json:"has_leases,omitempty"` // always true: without it, the refill of 1.11.0 takes no lease
 	Destinations []LateDestination `json:"destinations"`
 }
 

@@ -120,7 +120,7 @@ func applicableConfig(now *config.Config, next config.Config) config.Config {
 	if next.Web.ConfigFile == now.Web.ConfigFile { // the users of another file are unknown until a restart, so all of them would get 403
 		running.Web.Permissions = next.Web.Permissions
 	}
-	running.Web.DeprecatedNames, running.Cluster.MaxFeatureLevel = next.Web.DeprecatedNames, next.Cluster.MaxFeatureLevel
+	running.Cluster.MaxFeatureLevel = next.Cluster.MaxFeatureLevel
 	running.Verify = next.Verify
 	running.Cluster.Join = next.Cluster.Join // a running node uses cluster.join to report missing nodes
 	return running

@@ -85,7 +85,7 @@ func completionCommand(p *program) *cli.Command {
 
 const (
 	// namesCommand asks which names may follow the rest of the command line. It is separate from completeFlag, because
-	// the bash script of release 1.11.0 expands the answer to that flag.
+	// a shell must not expand names.
 	namesCommand = "__names"
 	// namesTimeout is how long a shell waits for a node that does not respond.
 	namesTimeout = time.Second

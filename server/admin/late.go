@@ -49,7 +49,7 @@ func (h *adminHandler) serveLateStatus(w http.ResponseWriter, _ *http.Request) {
 		respondError(w, api.ErrNoLeader)
 		return
 	}
-	status := api.LateStatus{Destinations: []api.LateDestination{}, HasLeases: true}
+	status := api.LateStatus{Destinations: []api.LateDestination{}}
 	for _, delivery := range h.deps.Egress.Status() {
 		described, err := h.describeLate(&delivery)
 		if err != nil {

@@ -17,8 +17,7 @@ import (
 	"github.com/highlander-io/highlander/server/uptime"
 )
 
-// viewDocument is the part of the leader's api.Document that a follower uses. It has the same JSON names, because a
-// leader of 1.11.0 responds with the whole document.
+// viewDocument is the part of the leader's api.Document that a follower uses.
 type viewDocument struct {
 	Stale        bool                    `json:"stale"`
 	Problems     []api.Problem           `json:"problems"`

@@ -45,7 +45,7 @@ func newGapNode(now time.Time, deliver func(labels.Labels, compare.Sample)) *gap
 			n.polls.Add(10)
 			d.WaitingSamples, d.Error = 1, "connection refused"
 		}
-		api.Respond(w, http.StatusOK, api.LateStatus{HasLeases: true, Destinations: []api.LateDestination{d}})
+		api.Respond(w, http.StatusOK, api.LateStatus{Destinations: []api.LateDestination{d}})
 	})
 	n.HandleFunc("GET "+api.GapsPath, func(w http.ResponseWriter, _ *http.Request) {
 		api.Respond(w, http.StatusOK, api.NewGapList(n.state.Gaps()))
