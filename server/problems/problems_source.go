@@ -253,8 +253,8 @@ const (
 	regularAfter = 24 * time.Hour
 	missedMax    = 7 * 24 * time.Hour
 	missedMin    = 10 * time.Minute
-	// handoverMax is how long the old and the new pod of one server may both send during a rolling update.
-	handoverMax = 5 * time.Minute
+	// rollingUpdateMax is how long the old and the new pod of one server may both send during a rolling update.
+	rollingUpdateMax = 5 * time.Minute
 )
 
 // pairing says how long a source was sending alongside another source, and how long the group had only one source
@@ -265,7 +265,7 @@ type pairing struct{ together, alone time.Duration }
 // rolling update takes, or at least as long as the group had only one source before. Otherwise one probably just
 // replaced the other, and its silence is no problem.
 func (p pairing) isUsual() bool {
-	return p.together >= handoverMax || p.together > 0 && p.together >= p.alone
+	return p.together >= rollingUpdateMax || p.together > 0 && p.together >= p.alone
 }
 
 // isMissed reports whether a silent source should be reported. survivor is a source that still sends, or nil. A pod
@@ -283,7 +283,7 @@ func (l *Observation) isMissed(g *api.GroupStatus, silent, survivor *api.SourceS
 		return active > 0 && silence <= reportedFor(active)
 	}
 	p := observedPairing(g, silent)
-	if counted, isKnown := l.countedPairing(g, silent, survivor); isKnown && counted.together >= handoverMax {
+	if counted, isKnown := l.countedPairing(g, silent, survivor); isKnown && counted.together >= rollingUpdateMax {
 		p.together = max(p.together, counted.together) // the times of requests reach back only to the last restart
 	} else {
 		p.alone = max(p.alone, counted.alone)
