@@ -247,7 +247,6 @@ bench: deps build
 	go run ./test/bench -highlander $(CURDIR)/bin/highlander
 
 demo: build
-	@scripts/deps prometheus victoria-metrics haproxy
 	CHAOS=$(CHAOS) WAN=$(WAN) scripts/demo
 
 soak: deps build
