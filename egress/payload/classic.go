@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/highlander-io/highlander/egress/backlog"
@@ -166,7 +167,7 @@ func (d *Decoder) prepareClassic(b *backlog.Batch, dropped *Tally) error {
 	if !d.isProbing {
 		f.layouts.sweep(b.Time)
 	}
-	l := f.layouts.findFor(b.Group, &d.body)
+	l := f.layouts.findFor(b.Group, &d.body, b.Index)
 	if l != nil {
 		if err := d.removeOversized(dropped); err != nil {
 			return err
@@ -244,6 +245,9 @@ type layouts struct {
 	latest []float64          // bounds that the next new series probably has too, and can share
 	// accepted is what the destination has of each form of a histogram, see Receipt.
 	accepted map[form]spans
+	// unreadBefore is the index of the first custom buckets. Earlier batches may have been sent without a Receipt.
+	// RecallClassicForms sets it to zero.
+	unreadBefore atomic.Uint64
 }
 
 type history struct {
@@ -339,8 +343,8 @@ func (g *groupLayouts) find(id fsm.GroupID) *layouts {
 	return g.groups[id]
 }
 
-// findFor is like find, but adds the group if body has its first custom buckets.
-func (g *groupLayouts) findFor(id fsm.GroupID, body *wire.Request) *layouts {
+// findFor is like find, but adds the group if body, the batch at index, has its first custom buckets.
+func (g *groupLayouts) findFor(id fsm.GroupID, body *wire.Request, index uint64) *layouts {
 	if l := g.find(id); l != nil || !hasCustomBuckets(body) {
 		return l
 	}
@@ -351,6 +355,7 @@ func (g *groupLayouts) findFor(id fsm.GroupID, body *wire.Request) *layouts {
 	}
 	if g.groups[id] == nil {
 		g.groups[id] = &layouts{series: map[uint64]history{}, accepted: map[form]spans{}}
+		g.groups[id].unreadBefore.Store(index)
 	}
 	return g.groups[id]
 }

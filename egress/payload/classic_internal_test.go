@@ -46,7 +46,7 @@ func classicPieceIn(protocol wire.Protocol, raw []byte) (Piece, bool) {
 	}
 	f, p := Filter{Protocol: protocol, WithoutCustomBuckets: true}, Piece{Account: &Account{}}
 	p.Part = wire.Part{Body: wire.Compress(nil, raw), Counts: body.Counts}
-	if l := f.layouts.findFor(p.Account.Group, &body); l != nil {
+	if l := f.layouts.findFor(p.Account.Group, &body, 0); l != nil {
 		l.record(&body, 1)
 	}
 	f.PrepareClassic(&p, protocol)

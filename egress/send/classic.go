@@ -3,6 +3,7 @@ package send
 import (
 	"context"
 	"math"
+	"net/http"
 	"slices"
 
 	"github.com/highlander-io/highlander/egress/client"
@@ -51,4 +52,14 @@ func (s *Sender) offerClassicSeries(ctx context.Context, p *part, v verdict.Verd
 		}
 	}
 	return nil
+}
+
+// recallClassicForms looks for the classic form in the log, if response a may be how the storage says "out of order".
+// Single series would not help there, because a 500 never drops one. It reports whether p should be sent again.
+func (s *Sender) recallClassicForms(ctx context.Context, p *part, a client.Answer) bool {
+	isUnexplained := a.Status == http.StatusInternalServerError || a.Outcome == client.Refused && !a.Reason.AboutTime()
+	if !isUnexplained || a.Partial || p.state.IsProbe || s.Finder.Lane.IsBehindLive() {
+		return false
+	}
+	return s.Filter.RecallClassicForms(ctx, p.request, s.Finder.Log, s.Finder.Lane, s.beganAfter)
 }

@@ -76,6 +76,8 @@ type Sender struct {
 	uncovered uncovered
 	// planned is how custom buckets were treated when the session began to plan.
 	planned profile.CustomBuckets
+	// beganAfter is the lane's cursor when the session began.
+	beganAfter uint64
 
 	comparing      sync.Mutex    // held while a neighbour is tried
 	lastFarSearch  time.Time     // when a neighbour far ahead was last searched for
@@ -92,10 +94,11 @@ type Sender struct {
 
 // New returns a Sender. Its requests in flight are cancelled when ctx is done.
 func New(ctx context.Context, d Deps) *Sender {
+	beganAfter, _, _ := d.Finder.Lane.Position(d.Finder.Log.State)
 	return &Sender{
 		Deps: d, inFlight: ctx, splits: rate.NewLimiter(splitsPerSecond, splitsBurst), proving: make(chan struct{}, 1),
 		provenUpTo: map[fsm.GroupID]uint64{}, scouting: map[string]chan struct{}{},
-		floors: map[fsm.GroupID]*ageFloor{}, planned: d.Filter.Allowed().CustomBuckets,
+		floors: map[fsm.GroupID]*ageFloor{}, planned: d.Filter.Allowed().CustomBuckets, beganAfter: beganAfter,
 	}
 }
 
@@ -227,6 +230,9 @@ func (s *Sender) sendAndApplyVerdicts(ctx context.Context, p *part) (next payloa
 	answered := time.Now()
 	if p.state.IsProbe {
 		p.effort.answer = a
+	}
+	if hasFound := s.recallClassicForms(ctx, p, a); hasFound {
+		return r.Whole(), nil
 	}
 	f.Request = r.Shape()
 	if a.Outcome == client.Limited {
