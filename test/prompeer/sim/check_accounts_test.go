@@ -90,6 +90,9 @@ func (o *outcome) checkArrived(id int) {
 					refused[d.name] = append(refused[d.name], d)
 				case endsCustomBuckets:
 					o.blameDelivery(d, o.excuseForUnendedForm(d), kindUnendedForm, "%s: %s at %v", d.name, key, momentOf(p.time))
+				case s.form != 0 && o.isPassedByOtherForm(d) && !o.isFilledInOtherForm(d):
+					o.excused[passedForm]++
+					refused[d.name] = append(refused[d.name], d)
 				default:
 					o.blameDelivery(d, excuseIf(o.isFilledInOtherForm(d), standIn), kindAccountLacks, "%s does not deliver %s at %v to %v; %+v",
 						d.name, key, momentOf(p.time), d.places, o.destinations[d.name])

@@ -26,6 +26,7 @@ const (
 	splitScrape   excuse = "split-scrape"
 	secondMarker  excuse = "second-marker"
 	unendedForm   excuse = "unended-form"
+	passedForm    excuse = "passed-form"
 	firstFailure  excuse = "first-failure"
 	ownTarget     excuse = "own-target"
 	lostBuffer    excuse = "lost-buffer"
@@ -58,11 +59,13 @@ const (
 var exceptions = []excuse{
 	lostShard, lostBuffer, noFills, lateStandby, clockSkew, wrongMajority, clockWasAhead, oldVersion, newRules,
 	splitMarkers, unclearReset, failingGroup, slowSearch, probedSeries, gapEdge, sharedUp, splitScrape, secondMarker,
-	unendedForm, firstFailure, ownTarget,
+	unendedForm, passedForm, firstFailure, ownTarget,
 }
 
 // ordinaryExceptions are the exceptions that an ordinary world may need.
-var ordinaryExceptions = []excuse{lostShard, gapEdge, sharedUp, splitScrape, secondMarker, unendedForm, firstFailure, ownTarget}
+var ordinaryExceptions = []excuse{
+	lostShard, gapEdge, sharedUp, splitScrape, secondMarker, unendedForm, passedForm, firstFailure, ownTarget,
+}
 
 // bounds are the cases that no promise covers, because no product could do better. They hold in every world.
 var bounds = []excuse{
@@ -714,6 +717,28 @@ func (o *outcome) excuseForUnendedForm(d delivery) excuse {
 	})
 	isChanged := d.id != 0 && o.versions[d.last].began > converted
 	return excuseIf(converted > 0 && (hasNewLeader || hasBeenNative || isChanged), unendedForm)
+}
+
+// isPassedByOtherForm reports whether the log has a newer sample of a histogram's other form before a sample, so that a
+// series gets the two out of order. That does not hold for a converted sample that the classic series already has.
+func (o *outcome) isPassedByOtherForm(d delivery) bool {
+	hasEarlier := func(key string, matches func(ms int64) bool) bool {
+		return slices.ContainsFunc(o.logged[key], func(p loggedPoint) bool { return p.index < d.logged.index && matches(p.time) })
+	}
+	isNewer := func(ms int64) bool { return ms > d.logged.time }
+	isSame := func(ms int64) bool { return ms == d.logged.time }
+	for _, custom := range d.group.series {
+		for _, part := range custom.parts() {
+			classic := part.keyFor(custom.labels)
+			if d.series.key == classic && hasEarlier(custom.key, isNewer) {
+				return true
+			}
+			if d.series == custom && hasEarlier(classic, isNewer) && !hasEarlier(classic, isSame) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // lastConverted returns when the log accepted the last value before a stale marker that has arrived as classic series.
