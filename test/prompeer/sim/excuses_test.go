@@ -711,9 +711,12 @@ func (o *outcome) excuseForUndelivered(g *group, lacking int) excuse {
 func (o *outcome) excuseForUnendedForm(d delivery) excuse {
 	converted := o.lastConverted(d)
 	hasNewLeader := o.deliveryBegan > converted
+	mixesProtocols := slices.ContainsFunc(d.group.servers, func(s *server) bool {
+		return s.protocol != d.group.servers[0].protocol
+	})
 	hasBeenNative := slices.ContainsFunc(d.places, func(to place) bool {
 		native := o.accounts.stored[address{to, d.series.key}]
-		return isOpenAt(native, d.logged.time) && len(o.switchovers[d.group.id]) > 1
+		return isOpenAt(native, d.logged.time) && (mixesProtocols || len(o.switchovers[d.group.id]) > 1)
 	})
 	isChanged := d.id != 0 && o.versions[d.last].began > converted
 	return excuseIf(converted > 0 && (hasNewLeader || hasBeenNative || isChanged), unendedForm)
