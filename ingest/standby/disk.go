@@ -1,13 +1,11 @@
 package standby
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 
 	"github.com/zeebo/xxh3"
 	"golang.org/x/sys/unix"
@@ -136,48 +134,35 @@ func punchHole(f *os.File, offset, size int64) {
 	})
 }
 
-// memoryBytesMax is the total size of the bodies that stay in memory. A healthy pair of a small site needs less, so its
-// standby causes no disk wear.
-const memoryBytesMax = 16 << 20
-
 // bodies stores the bodies of the buffered requests, in memory as far as they fit, and otherwise on disk. Neither kind
 // outlives the process. It is safe for concurrent use.
 type bodies struct {
-	disk        disk
-	memoryBytes atomic.Int64
+	memory memory
+	disk   disk
 }
 
-// storedBody is a body in memory, or its position on disk.
+// storedBody is the position of a body in memory or on disk.
 type storedBody struct {
-	size int
-	// inMemory is nil for a body on disk. It is emptied when the body is freed, because other packages may keep the Item.
-	inMemory *atomic.Pointer[[]byte]
+	size     int
+	inMemory *blockList // nil for a body on disk
 	onDisk   bodyPosition
 }
 
-func (s storedBody) appendTo(dst []byte) ([]byte, error) {
+// appendBody appends a stored body to dst.
+func (b *bodies) appendBody(dst []byte, s storedBody) ([]byte, error) {
 	if s.inMemory == nil {
 		return s.onDisk.appendBody(dst)
 	}
-	body := s.inMemory.Load()
-	if body == nil {
-		return dst, errGone
-	}
-	return append(dst, *body...), nil
+	return b.memory.appendBody(dst, s.inMemory, s.size)
 }
 
 // store makes a copy of a body.
 func (b *bodies) store(body []byte) (s storedBody, err error) {
-	s.size = len(body)
-	if b.memoryBytes.Add(int64(s.size)) > memoryBytesMax {
-		b.memoryBytes.Add(-int64(s.size))
+	s = storedBody{size: len(body), inMemory: b.memory.write(body)}
+	if s.inMemory == nil {
 		s.onDisk, err = b.disk.write(body)
-		return s, err
 	}
-	clone := bytes.Clone(body)
-	s.inMemory = new(atomic.Pointer[[]byte])
-	s.inMemory.Store(&clone)
-	return s, nil
+	return s, err
 }
 
 // free must be called once for each stored body.
@@ -186,6 +171,5 @@ func (b *bodies) free(s storedBody) {
 		b.disk.freeBody(s.onDisk)
 		return
 	}
-	s.inMemory.Store(nil)
-	b.memoryBytes.Add(-int64(s.size))
+	b.memory.freeBody(s.inMemory)
 }

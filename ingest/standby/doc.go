@@ -7,10 +7,10 @@
 //	TakeBefore ◀─ what the current source delivered   │ requests that one of them lacks. Then the leader sends new requests,
 //	TakeCounts (counts.go) ─▶ replicated counters     │ and commands to drop requests.
 //
-// buffer.go has the lock for the index and the sessions. The first 16 MiB of bodies are in memory, and the rest is in nameless files
-// (disk.go), which disappear when the process ends. They are not synced, because a process that ends loses only one copy. A single node has
-// no second copy, so it saves the buffer when it stops (saved.go). The index is in memory, and takes about 200 bytes for each request.
-// DECISIONS.md has the reasons.
+// buffer.go has the lock for the index and the sessions. The first 16 MiB of bodies are in memory (memory.go), and the rest is in nameless
+// files (disk.go), which disappear when the process ends. They are not synced, because a process that ends loses only one copy. A single
+// node has no second copy, so it saves the buffer when it stops (saved.go). The index is in memory, and takes about 200 bytes for each
+// request. DECISIONS.md has the reasons.
 //
 // # Invariants
 //

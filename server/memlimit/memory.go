@@ -33,7 +33,7 @@ const (
 	// The tables for fills can grow by hundreds of MiB within seconds. Limits rarely change.
 	checkInterval = time.Second
 	checksPerRead = 10
-	offHeapStep   = 16 << 20 // less than this is noise
+	offHeapStep   = 4 << 20 // less than this is noise
 	// floorShare bounds what memory outside the heap takes from the limit. With next to nothing left, the garbage
 	// collector would run all the time.
 	floorShare = 4
@@ -175,7 +175,8 @@ func (f *follower) usable(limits cgroupLimits) int64 {
 }
 
 // offHeapBytes returns the resident memory that the Go runtime does not know of, rounded down to offHeapStep. Most of
-// it is the tables of series with which ingest finds the scrapes that one server of a pair has missed.
+// it is the tables of series with which ingest finds the scrapes that one server of a pair has missed. The
+// standby buffer adds up to 16 MiB.
 func (f *follower) offHeapBytes() int64 {
 	kib, _ := readField(f.root, "proc/self/status", "RssAnon:")
 	return max(kib<<10-f.goBytes(), 0) / offHeapStep * offHeapStep

@@ -100,6 +100,10 @@ func TestLimits(t *testing.T) {
 			map[string]string{"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": limitOf(2048), "proc/self/status": resident(356)},
 			outcome{1843 - 256, 1843, machineMiB},
 		},
+		"a standby buffer that is nearly full": {
+			map[string]string{unit + "memory.max": limitOf(200), "proc/self/status": resident(113)},
+			outcome{180 - 12, 180, machineMiB},
+		},
 		"tables that take nearly all": {
 			map[string]string{unit + "memory.max": limitOf(1000), "proc/self/status": resident(950)}, outcome{225, 900, machineMiB},
 		},
