@@ -2,6 +2,7 @@ package wal
 
 import (
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -10,6 +11,10 @@ const (
 	cachedEntryOverhead = 128     // bytes that a cached entry takes beside its data
 	cacheSlotsMax       = 1 << 16 // largest number of cached entries
 	cacheSlotsMin       = 1 << 6
+	// Replication and delivery normally read an entry within cacheAgeMax. Older entries stay only while the cache has
+	// at most cacheBytesMin, so that only a high rate of writes takes all of its memory.
+	cacheAgeMax   = time.Second
+	cacheBytesMin = 1 << 20
 )
 
 // entryCache holds the newest entries in memory, up to a number of bytes. Only the writer adds and drops entries. Readers look them up
@@ -51,7 +56,7 @@ func (t *entryCache) put(l *raft.Log) {
 		t.clear()
 		t.low, t.next = l.Index, l.Index
 	}
-	for t.low < t.next && (t.bytes+entryBytes(l) > t.bytesMax || t.next-t.low == uint64(len(t.slots))) {
+	for t.low < t.next && t.mustDropOldestFor(l) {
 		t.dropEntry(t.low)
 		t.low++
 	}
@@ -62,6 +67,14 @@ func (t *entryCache) put(l *raft.Log) {
 	}
 	t.slot(l.Index).Store(l)
 	t.bytes += entryBytes(l)
+}
+
+// mustDropOldestFor reports whether the oldest entry must go before l is added. The cache must not be empty.
+func (t *entryCache) mustDropOldestFor(l *raft.Log) bool {
+	if t.bytes+entryBytes(l) > t.bytesMax || t.next-t.low == uint64(len(t.slots)) {
+		return true
+	}
+	return t.bytes > cacheBytesMin && l.AppendedAt.Sub(t.get(t.low).AppendedAt) > cacheAgeMax
 }
 
 // truncate drops the entries at index and above it.

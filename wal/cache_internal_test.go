@@ -3,6 +3,7 @@ package wal
 import (
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -44,6 +45,20 @@ func TestCacheIsBounded(t *testing.T) {
 		}
 		if (c.get(next-1) == nil) != (size == most) {
 			t.Fatalf("the newest entry, of %d bytes, is held: %v", size, size == most)
+		}
+	}
+}
+
+func TestCacheTakesAllItsMemoryOnlyAtAHighRate(t *testing.T) {
+	const most, size = 8 << 20, 128 << 10
+	for pause, want := range map[time.Duration]uint64{time.Millisecond: 64, 50 * time.Millisecond: 21, time.Minute: 9} {
+		c, at := newEntryCache(most), time.Unix(1e9, 0)
+		for index := range uint64(100) {
+			at = at.Add(pause)
+			c.put(&raft.Log{Index: index + 1, Data: make([]byte, size-cachedEntryOverhead), AppendedAt: at})
+		}
+		if held := c.next - c.low; held != want {
+			t.Errorf("with an entry every %v, the cache holds %d entries, want %d", pause, held, want)
 		}
 	}
 }
