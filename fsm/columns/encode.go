@@ -25,7 +25,7 @@ type encoder struct {
 
 var encoders = sync.Pool{New: func() any {
 	z, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithEncoderConcurrency(1),
-		zstd.WithWindowSize(1<<20), zstd.WithAllLitEntropyCompression(true))
+		zstd.WithWindowSize(1<<20), zstd.WithAllLitEntropyCompression(true), zstd.WithLowerEncoderMem(true))
 	if err != nil {
 		panic("BUG: " + err.Error())
 	}

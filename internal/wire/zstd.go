@@ -20,7 +20,7 @@ func CompressZstd(dst, raw []byte) (packed []byte, err error) {
 	encoder, ok := zstdEncoders.Get().(*zstd.Encoder)
 	if !ok {
 		encoder, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithEncoderConcurrency(1),
-			zstd.WithWindowSize(1<<20), zstd.WithSingleSegment(true))
+			zstd.WithWindowSize(1<<20), zstd.WithSingleSegment(true), zstd.WithLowerEncoderMem(true))
 		if err != nil {
 			return nil, err
 		}

@@ -171,15 +171,11 @@ const entryOverhead = 100
 // compresses. It returns 0 without recent samples.
 func (m *Meter) BacklogBytesPerSample() float64 {
 	var sum amount
-	var entry []byte
 	m.newPass(period, sampledEntriesMax, compressedMax).visit(func(b *fsm.Batch) int {
 		size, work := len(b.Body), len(b.Body)
 		if !b.IsZstd() {
 			work, _ = b.DecodedLen() // a damaged body costs nothing
-			entry, _ = b.AppendRecompressed(entry[:0])
-			if stored, err := fsm.DecodeBatch(entry); err == nil {
-				size = len(stored.Body)
-			}
+			size = b.RecompressedSize()
 		}
 		size += entryOverhead + len(b.Group.Tenant) + len(b.Group.Name) + len(b.Source)
 		sum = sum.plus(amount{samples: float64(b.Counts.Samples()), bytes: float64(size)})
