@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"runtime"
 	"slices"
 )
 
@@ -30,11 +31,15 @@ type bodyBuffers struct {
 // spareBuffers has the bodyBuffers that no writer is using. Writing takes only CPU time, so a few are enough.
 var spareBuffers = make(chan bodyBuffers, 8)
 
+// writers has an element for each writer that has borrowed buffers. More writers than cores would only take memory.
+var writers = make(chan struct{}, max(2, runtime.GOMAXPROCS(0)))
+
 // spareBytesMax is the size of the largest bodyBuffers that are kept for another request.
 const spareBytesMax = 8 << 20
 
-// borrowBuffers gives the writer spare buffers, until giveBack is called.
+// borrowBuffers gives the writer spare buffers, until giveBack is called. It waits while all cores are writing.
 func (w *writer) borrowBuffers() (giveBack func()) {
+	writers <- struct{}{}
 	own := w.bodyBuffers
 	select {
 	case w.bodyBuffers = <-spareBuffers:
@@ -49,6 +54,7 @@ func (w *writer) borrowBuffers() (giveBack func()) {
 			}
 		}
 		w.bodyBuffers = own
+		<-writers
 	}
 }
 
