@@ -7,8 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/semaphore"
 )
 
 // ErrOverloaded means that the budget has no room now.
@@ -18,8 +16,8 @@ var ErrOverloaded = errors.New("too many bytes in flight; try again")
 type Budget struct {
 	used  atomic.Int64
 	max   atomic.Int64
-	large atomic.Int32        // number of scans that take more than largeScanBytes
-	turns *semaphore.Weighted // see Request.DecodeInTurn
+	large atomic.Int32 // number of scans that take more than largeScanBytes
+	turns *turns       // see Request.DecodeInTurn
 
 	mu       sync.Mutex
 	arriving list.List // bodies that are being read (type *ArrivingBody), in the order in which they began
@@ -28,7 +26,7 @@ type Budget struct {
 // SetMax sets the limit in bytes. The first call must precede all other uses.
 func (b *Budget) SetMax(bytes int64) {
 	if b.turns == nil {
-		b.turns = semaphore.NewWeighted(turnBytesMax)
+		b.turns = newTurns()
 	}
 	b.max.Store(bytes)
 }

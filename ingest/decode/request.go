@@ -1,13 +1,11 @@
 package decode
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/zeebo/xxh3"
 
@@ -130,7 +128,7 @@ type Scan struct {
 	decoded Buffer // not from NewBuffer, whose buffers would all grow to the size of decoded bodies
 	isLarge bool   // true if Budget.large counts this scan
 	hashes  []uint64
-	endTurn func() // nil unless DecodeInTurn has made the scan
+	turn    *turn // nil unless DecodeInTurn has made the scan
 }
 
 var scans = sync.Pool{New: func() any {
@@ -220,9 +218,9 @@ const scanPooledMax = 8 << 20
 // release returns the scan's memory to the budget, and the scan to the pool. A very large scan is left to the garbage
 // collector, because pooled memory is not charged to the budget.
 func (s *Scan) release() {
-	if s.endTurn != nil {
-		s.endTurn()
-		s.endTurn = nil
+	if s.turn != nil {
+		s.decoded.budget.turns.end(s.turn)
+		s.turn = nil
 	}
 	s.decoded.budget.used.Add(-s.decoded.charged)
 	if s.decoded.charged > scanPooledMax {
@@ -231,39 +229,4 @@ func (s *Scan) release() {
 	s.Reset()
 	s.hashes = s.hashes[:0]
 	scans.Put(s)
-}
-
-// In a burst, hundreds of requests would be decoded before the first one is committed. A compressed body takes a tenth
-// of the memory, so new requests wait for their turn in that form.
-const (
-	// turnBytesMax limits the decoded size of the requests that have a turn: about forty full ones.
-	turnBytesMax = 24 << 20
-	// turnWeightMax is the most that one request counts for, so that a few large ones cannot stop all others.
-	turnWeightMax = turnBytesMax / 16
-	// turnLength ends the turn of a request that waits for a slow disk or another source, whose own requests need turns.
-	turnLength = 500 * time.Millisecond
-)
-
-// DecodeInTurn is Decode for a request that has just arrived. The turn ends with Release.
-func (r *Request) DecodeInTurn(ctx context.Context) error {
-	if r.Scan != nil {
-		return nil
-	}
-	size, _ := wire.DecodedLen(r.Body) // Decode reports the error
-	turns, weight := r.Budget.turns, int64(min(size, turnWeightMax))
-	if !turns.TryAcquire(weight) && turns.Acquire(ctx, weight) != nil {
-		return ErrOverloaded
-	}
-	expiry := time.AfterFunc(turnLength, func() { turns.Release(weight) })
-	endTurn := func() {
-		if expiry.Stop() {
-			turns.Release(weight)
-		}
-	}
-	if err := r.Decode(); err != nil {
-		endTurn()
-		return err
-	}
-	r.Scan.endTurn = endTurn
-	return nil
 }
