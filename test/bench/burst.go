@@ -13,8 +13,24 @@ import (
 	"github.com/highlander-io/highlander/test/harness"
 )
 
-// burstRequests is how many full requests each server sends in a burst, one after the other.
+// burstRequests is how many full requests each shard sends in a burst, one after the other.
 const burstRequests = 2
+
+// burstShape describes the senders of a burst.
+type burstShape struct{ pairs, series, shards int }
+
+// burstTraffic has the requests of all servers.
+type burstTraffic struct {
+	firstScrapes [][]byte
+	byShard      [][][]byte
+}
+
+// burstResult is what a burst has cost one program.
+type burstResult struct {
+	peak          int64 // resident bytes
+	cpuSeconds    float64
+	took, longest time.Duration // until all requests were accepted, and the longest time for one, with its retries
+}
 
 // measureBurst compares the peak memory when the servers of many pairs send their backlogs at the same moment. A
 // starved program runs for only a quarter of the time.
@@ -22,58 +38,72 @@ func measureBurst(s *harness.Stage, o options) {
 	list := slices.DeleteFunc(deduplicators(s, o, groupInterval), func(c competitor) bool {
 		return strings.HasPrefix(c.name, "three nodes") && o.programs == ""
 	})
-	t := newPairTraffic(*groupSeries, groupInterval)
-	first := min(len(t.site.series), seriesPerRequest)
-	start := time.Now().Add(-groupInterval - t.timeFor(first+burstRequests*seriesPerRequest))
-	var bodies [][][]byte // by server
-	for _, server := range t.servers(*groupCount, start) {
-		own := [][]byte{server.nextBody(s, first)}
-		for range burstRequests {
-			own = append(own, server.nextBody(s, seriesPerRequest))
-		}
-		bodies = append(bodies, own)
-	}
-	for _, isStarved := range []bool{false, true} {
-		fmt.Printf("a burst from %d pairs, starved of CPU: %t; peak RSS against %s:\n", *groupCount, isStarved, list[0].name)
-		peaks, took := make([]float64, len(list)), make([]time.Duration, len(list))
-		for i, c := range list {
-			onOwnStage(s, func(s *harness.Stage) { peaks[i], took[i] = sendBurst(s, c, bodies, isStarved) })
-		}
-		for i, c := range list {
-			fmt.Printf("  %-24s %.2f; %.0f MiB; accepted in %.1f s\n", c.name, peaks[i]/peaks[0], peaks[i], took[i].Seconds())
-			if release := releaseOf(list, c); release >= 0 {
-				fmt.Printf("    against %s: %.2f\n", lastRelease, peaks[i]/peaks[release])
+	for _, shape := range []burstShape{{*groupCount, *groupSeries, 1}, {pairs: 15, series: 20_000, shards: 10}} {
+		traffic := shape.newTraffic(s)
+		for _, isStarved := range []bool{false, true} {
+			results, peaks := make([]burstResult, len(list)), make([]int64, len(list))
+			for i, c := range list {
+				onOwnStage(s, func(s *harness.Stage) { results[i] = sendBurst(s, c, traffic, isStarved) })
+				peaks[i] = results[i].peak
+			}
+			fmt.Printf("a burst from %d pairs with %d series and %d shards, starved of CPU: %t\n",
+				shape.pairs, shape.series, shape.shards, isStarved)
+			for i, r := range results {
+				fmt.Printf("  %-24s %d MiB; %.1f s of CPU; accepted in %.1f s, each request within %.1f s\n",
+					list[i].name, r.peak>>20, r.cpuSeconds, r.took.Seconds(), r.longest.Seconds())
+				printPeakRatios(list, i, peaks)
 			}
 		}
 	}
 }
 
-// sendBurst sends the first request of each server in turn, and then the other requests of all servers at once.
-func sendBurst(s *harness.Stage, c competitor, bodies [][][]byte, isStarved bool) (peakMiB float64, took time.Duration) {
+func (b burstShape) newTraffic(s *harness.Stage) (all burstTraffic) {
+	t := newPairTraffic(b.series, groupInterval)
+	series := len(t.site.series)
+	start := time.Now().Add(-groupInterval - t.timeFor(series+b.shards*burstRequests*seriesPerRequest))
+	for _, server := range t.servers(b.pairs, start) {
+		for server.sent < series {
+			all.firstScrapes = append(all.firstScrapes, server.nextBody(s, min(series-server.sent, seriesPerRequest)))
+		}
+		shards := make([][][]byte, b.shards)
+		for i := range b.shards * burstRequests {
+			shards[i%b.shards] = append(shards[i%b.shards], server.nextBody(s, seriesPerRequest))
+		}
+		all.byShard = append(all.byShard, shards...)
+	}
+	return all
+}
+
+// sendBurst sends the first scrape of each server in turn, and then the other requests of all shards at once.
+func sendBurst(s *harness.Stage, c competitor, traffic burstTraffic, isStarved bool) (r burstResult) {
 	to := newSink(s)
 	to.counting = true
 	sys := c.start(s, to)
-	sendRequests(s, sys.write, 8, len(bodies), 0, func(i int) []byte { return bodies[i][0] })
+	sendRequests(s, sys.write, 8, len(traffic.firstScrapes), 0, func(i int) []byte { return traffic.firstScrapes[i] })
 	time.Sleep(time.Second) // for the tables of the pairs
 	ctx, stop := context.WithCancel(context.Background())
 	var starving, sending sync.WaitGroup
 	if isStarved {
 		starving.Go(func() { starve(ctx, s, sys.processes) })
 	}
-	began := time.Now()
-	for _, own := range bodies {
+	began, cpuBefore := time.Now(), cpuSeconds(s, sys.processes)
+	longest := make([]time.Duration, len(traffic.byShard))
+	for shard, bodies := range traffic.byShard {
 		sending.Go(func() {
-			for _, body := range own[1:] {
+			for _, body := range bodies {
+				sent := time.Now()
 				sendWithBackoff(s, sys.write, body)
+				longest[shard] = max(longest[shard], time.Since(sent))
 			}
 		})
 	}
 	sending.Wait()
-	took = time.Since(began)
+	r.took, r.longest = time.Since(began), slices.Max(longest)
 	stop()
 	starving.Wait()
 	time.Sleep(2 * time.Second) // for the work that follows the responses
-	return float64(peakRSS(s, sys.processes) >> 20), took
+	r.peak, r.cpuSeconds = peakRSS(s, sys.processes), cpuSeconds(s, sys.processes)-cpuBefore
+	return r
 }
 
 // sendWithBackoff retries a request with Prometheus' default pauses, for about five minutes.

@@ -101,12 +101,17 @@ func measureRealPair(s *harness.Stage, o options) {
 		sent := direct.countDistinct(s).distinct
 		fmt.Printf("two Prometheus servers with %d series every %s, %.0f samples/s; CPU against %s:\n",
 			*pairSeries, *serverInterval, rate, list[0].name)
+		peaks := make([]int64, len(list))
+		for i, sys := range systems {
+			peaks[i] = peakRSS(s, sys.processes)
+		}
 		for i, c := range list {
 			fmt.Printf("  %-24s %s; %.3f cores; peak RSS %d MiB\n", c.name,
 				describeRatios(cores[i], cores[0]), medianOf(cores[i]), peakMiBOfEach(s, systems[i]))
 			if release := releaseOf(list, c); release >= 0 {
 				fmt.Printf("    CPU against %s: %s\n", lastRelease, describeRatios(cores[i], cores[release]))
 			}
+			printPeakRatios(list, i, peaks)
 			checkShare(s, c, sinks[i].countDistinct(s), sent)
 			if systems[i].cluster != nil {
 				fmt.Printf("    while the servers ran: %s; in the end: %s\n", whileRunning[i], describeStandbyUse(systems[i]))
@@ -123,6 +128,16 @@ func peakMiBOfEach(s *harness.Stage, sys system) (peaks []int64) {
 		peaks = append(peaks, peakRSS(s, []*harness.Process{p})>>20)
 	}
 	return peaks
+}
+
+// printPeakRatios compares the peak memory of competitor i with the first one, and with its last release. The peak of a
+// cluster is that of its largest node, which is the leader.
+func printPeakRatios(list []competitor, i int, peaks []int64) {
+	for _, other := range []int{0, releaseOf(list, list[i])} {
+		if other >= 0 && other != i {
+			fmt.Printf("    peak RSS against %s: %.2f\n", list[other].name, float64(peaks[i])/float64(peaks[other]))
+		}
+	}
 }
 
 // measureCores returns the cores that each system takes in each round.
