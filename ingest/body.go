@@ -23,6 +23,7 @@ func (h *Handler) readBody(w http.ResponseWriter, r *http.Request, rq *request) 
 	conn := http.NewResponseController(w)
 	bounded := conn.SetReadDeadline(time.Now().Add(rq.options.BodyTimeout)) == nil
 	buf, arrival := h.budget.NewBuffer(), h.budget.AddArrivingBody(conn)
+	buf.MayMap = !rq.isToBeForwarded // see forwardedBody.abandon
 	err := readInto(buf, r, rq.options, arrival)
 	arrival.End()
 	if err != nil { // keep the read deadline: net/http reads the rest of the body before it releases the connection
@@ -59,9 +60,8 @@ func readInto(buf *decode.Buffer, r *http.Request, o *Options, arrival *decode.A
 			if !buf.Reserve(size) {
 				return decode.ErrOverloaded
 			}
-			if room = int(size); cap(buf.Bytes) < room {
-				buf.Bytes = append(make([]byte, 0, room), buf.Bytes...)
-			}
+			room = int(size)
+			buf.Grow(room)
 		}
 		n, err := r.Body.Read(buf.Bytes[len(buf.Bytes):room])
 		buf.Bytes = buf.Bytes[:len(buf.Bytes)+n]

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/highlander-io/highlander/ingest/offheap"
 )
 
 // ErrOverloaded means that the budget has no room now.
@@ -103,10 +105,14 @@ var buffers = sync.Pool{New: func() any { return new(Buffer) }}
 
 // Buffer is memory for a body, and counts against a budget. It has one owner at a time, who must release it.
 type Buffer struct {
-	Bytes   []byte
+	Bytes []byte
+	// MayMap lets Grow map memory. Reading Bytes after Release then crashes the process.
+	MayMap bool
+
 	budget  *Budget
 	charged int64
 	wanted  int64 // number of bytes that the buffer last needed, when the budget had no room
+	mapped  offheap.Lists
 }
 
 // NewBuffer returns an empty buffer that has reserved nothing.
@@ -140,11 +146,34 @@ func (buf *Buffer) Reserve(n int64) bool {
 	return true
 }
 
+const (
+	// burstBytesMin is the use of the budget above which new requests have to wait for their turn.
+	burstBytesMin = 2 * turnBytesMax
+	// mappedBodyMin is the size above which a body is worth the system calls for its own mapping.
+	mappedBodyMin = 32 << 10
+)
+
+// Grow raises the capacity of Bytes to at least size, which must be reserved. In a burst, the memory is mapped outside
+// the Go heap, because the garbage collector would double the size of all bodies that wait.
+func (buf *Buffer) Grow(size int) {
+	old := buf.Bytes
+	switch {
+	case cap(old) >= size:
+		return
+	case buf.MayMap && size > mappedBodyMin && buf.budget.Used() > burstBytesMin:
+		buf.Bytes = append(offheap.Make[byte](&buf.mapped, 0, max(size, offheap.MappedMin)), old...)
+	default:
+		buf.Bytes = append(make([]byte, 0, size), old...)
+	}
+	offheap.Free(&buf.mapped, old)
+}
+
 // Release gives the memory back. The buffer must not be used afterwards.
 func (buf *Buffer) Release() {
 	buf.budget.used.Add(-buf.charged)
-	if cap(buf.Bytes) > bufferPooledMax {
+	if cap(buf.Bytes) > bufferPooledMax || !buf.mapped.IsEmpty() {
 		buf.Bytes = nil
 	}
+	buf.mapped.FreeAll()
 	buffers.Put(buf)
 }

@@ -16,8 +16,8 @@ type Item interface{ comparable }
 // Lists holds the lists of one owner. A pointer into a list is valid only until the list is resized or freed.
 type Lists struct{ mapped [][]byte }
 
-// mappedMin is the size of the smallest list that is mapped. It is a multiple of every page size.
-const mappedMin = 256 << 10
+// MappedMin is the size of the smallest list that is mapped. It is a multiple of every page size.
+const MappedMin = 256 << 10
 
 // sizeOf returns the size in bytes of a list with that many items.
 func sizeOf[T Item](items int) int {
@@ -30,11 +30,11 @@ func listIn[T Item](memory []byte, length, capacity int) []T {
 	return unsafe.Slice((*T)(unsafe.Pointer(&memory[0])), capacity)[:length]
 }
 
-// Make returns a zeroed list, which the caller must free with Free or FreeAll. A list of at least mappedMin bytes is
+// Make returns a zeroed list, which the caller must free with Free or FreeAll. A list of at least MappedMin bytes is
 // mapped: it gets its memory from mmap(2), and l keeps track of that memory. A smaller list is allocated on the heap,
 // and so is one for which mmap fails.
 func Make[T Item](l *Lists, length, capacity int) []T {
-	if size := sizeOf[T](capacity); size >= mappedMin {
+	if size := sizeOf[T](capacity); size >= MappedMin {
 		if memory, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE); err == nil {
 			l.mapped = append(l.mapped, memory)
 			return listIn[T](memory, length, capacity)
@@ -61,7 +61,7 @@ func Free[T Item](l *Lists, list []T) {
 // Resize returns the list with a new capacity, which must be at least its length. On Linux, a mapped list is resized
 // without copying.
 func Resize[T Item](l *Lists, list []T, capacity int) []T {
-	if at, size := find(l, list), sizeOf[T](capacity); at >= 0 && size >= mappedMin {
+	if at, size := find(l, list), sizeOf[T](capacity); at >= 0 && size >= MappedMin {
 		if memory, err := remap(l.mapped[at], size); err == nil {
 			l.mapped[at] = memory
 			return listIn[T](memory, len(list), capacity)
@@ -72,6 +72,9 @@ func Resize[T Item](l *Lists, list []T, capacity int) []T {
 	Free(l, list)
 	return resized
 }
+
+// IsEmpty reports whether no list is mapped.
+func (l *Lists) IsEmpty() bool { return len(l.mapped) == 0 }
 
 // FreeAll gives back the memory of all lists.
 func (l *Lists) FreeAll() {
