@@ -23,10 +23,10 @@ type relabeller struct {
 	rules []rule
 	// The first rules are filters if they only keep or drop series. They need no other labels than their inputs.
 	filters int
-	// anyLabel has all rules after the filters if one of them may change any label. Their results are not remembered.
-	// They share one builder, whose history decides which value wins if labelmap gives two labels the same name.
-	anyLabel   []*relabel.Config
-	remembered int // bytes
+	// If labelmap gives two labels the same name, the history of Prometheus' builder decides which value wins. Such a
+	// series therefore starts again from its original labels, and passes afterFilters in one builder.
+	afterFilters []*relabel.Config // nil without labelmap
+	remembered   int               // bytes
 
 	isDropped []bool
 	columns   [][]string
@@ -34,6 +34,8 @@ type relabeller struct {
 	key       []byte
 	scratch   labels.ScratchBuilder
 	builder   *labels.Builder
+	copied    []wire.Label
+	mapped    []wire.Label
 	out       []wire.Label
 }
 
@@ -41,13 +43,16 @@ type relabeller struct {
 type rule struct {
 	*relabel.Config
 	inputs  []string          // the only labels that it reads or changes: its sources and its target
-	results map[string]result // by the values of inputs; for labeldrop and labelkeep by the name of a label
-	latest  []result          // for labeldrop and labelkeep, the results for the labels of the latest series
+	results map[string]result // by the values of inputs; for labeldrop, labelkeep and labelmap by the name of a label
+	latest  []result          // for these three, the results for the labels of the latest series
+	// hasVariableTarget says that the rule may change any label. Its results are not remembered.
+	hasVariableTarget bool
 }
 
 type result struct {
-	isKept bool
-	text   string // the new value of the target label; for labeldrop and labelkeep the name
+	isKept bool   // for labelmap: the label is copied
+	text   string // the new value of the target label; for labelmap the name of the copy
+	name   string // of the label, for labeldrop, labelkeep and labelmap
 }
 
 // newRelabeller returns nil if there are no rules.
@@ -58,9 +63,8 @@ func newRelabeller(configs []*relabel.Config) *relabeller {
 	r := &relabeller{scratch: labels.NewScratchBuilder(32), builder: labels.NewBuilder(labels.EmptyLabels())}
 	filters := []relabel.Action{relabel.Keep, relabel.Drop, relabel.KeepEqual, relabel.DropEqual}
 	for i, c := range configs {
-		if c.Action == relabel.LabelMap || strings.Contains(c.TargetLabel, "$") {
-			r.rules, r.anyLabel = r.rules[:r.filters], configs[r.filters:]
-			break
+		if c.Action == relabel.LabelMap {
+			r.afterFilters = configs[r.filters:]
 		}
 		if r.filters == i && slices.Contains(filters, c.Action) {
 			r.filters++
@@ -72,7 +76,10 @@ func newRelabeller(configs []*relabel.Config) *relabeller {
 		if c.TargetLabel != "" && !slices.Contains(inputs, c.TargetLabel) {
 			inputs = append(inputs, c.TargetLabel)
 		}
-		r.rules = append(r.rules, rule{Config: c, inputs: inputs, results: map[string]result{}})
+		r.rules = append(r.rules, rule{
+			Config: c, inputs: inputs, results: map[string]result{},
+			hasVariableTarget: c.Action == relabel.Replace && strings.Contains(c.TargetLabel, "$"),
+		})
 	}
 	return r
 }
@@ -83,7 +90,7 @@ func (r *relabeller) relabel(dst []byte, body *wire.Request, valuesOf func(strin
 	for i := range r.filters {
 		r.applyFilter(&r.rules[i], valuesOf)
 	}
-	if r.filters == len(r.rules) && r.anyLabel == nil {
+	if r.filters == len(r.rules) {
 		return body.Relabel(dst, r.isDropped, nil)
 	}
 	return body.Relabel(dst, r.isDropped, r.applyRules)
@@ -114,48 +121,89 @@ func (r *relabeller) applyRules(in []wire.Label) ([]wire.Label, bool) {
 }
 
 func (r *relabeller) applyFrom(first int, in []wire.Label) ([]wire.Label, bool) {
-	for i := first; i < len(r.rules); i++ {
-		rule := &r.rules[i]
-		if rule.Action == relabel.LabelDrop || rule.Action == relabel.LabelKeep {
-			in = r.removeLabels(rule, in)
-			continue
-		}
-		r.values = r.values[:0]
-		for _, name := range rule.inputs {
-			r.values = append(r.values, valueOf(in, name))
-		}
-		result := r.resultFor(rule, r.values)
-		if !result.isKept {
-			return nil, false
-		}
-		in = setLabel(in, rule.TargetLabel, result.text)
+	original := in
+	if r.afterFilters != nil {
+		r.copied = slices.Grow(r.copied[:0], 2*len(in)) // labelmap may copy every label
+		in = append(r.copied, in...)
 	}
-	if r.anyLabel != nil {
-		return r.applyToAllLabels(in)
+	for i := first; i < len(r.rules); i++ {
+		switch rule := &r.rules[i]; {
+		case rule.Action == relabel.LabelDrop, rule.Action == relabel.LabelKeep:
+			in = r.removeLabels(rule, in)
+		case rule.Action == relabel.LabelMap:
+			if !r.findMapped(rule, in) {
+				return r.applyToAllLabels(original, r.afterFilters...)
+			}
+			for _, l := range r.mapped {
+				in = setLabel(in, l.Name, l.Value)
+			}
+		case rule.hasVariableTarget:
+			in, _ = r.applyToAllLabels(in, rule.Config) // replace drops no series
+		default:
+			r.values = r.values[:0]
+			for _, name := range rule.inputs {
+				r.values = append(r.values, valueOf(in, name))
+			}
+			result := r.resultFor(rule, r.values)
+			if !result.isKept {
+				return nil, false
+			}
+			in = setLabel(in, rule.TargetLabel, result.text)
+		}
 	}
 	in = slices.DeleteFunc(in, func(l wire.Label) bool { return l.Value == "" })
 	return in, len(in) > 0
 }
 
-// removeLabels applies a labeldrop or labelkeep rule. Most series have the same names as the series before.
+// removeLabels applies a labeldrop or labelkeep rule.
 func (r *relabeller) removeLabels(rule *rule, in []wire.Label) []wire.Label {
-	kept := in[:0]
+	results, kept := r.resultsForNames(rule, in), in[:0]
 	for i, l := range in {
-		if i == len(rule.latest) || rule.latest[i].text != l.Name {
-			rule.latest = append(rule.latest[:i], r.resultForName(rule, l.Name))
-		}
-		if rule.latest[i].isKept {
+		if results[i].isKept {
 			kept = append(kept, l)
 		}
 	}
 	return kept
 }
 
+// findMapped puts the labels that a labelmap rule sets into r.mapped. It returns false if two of them have the same
+// name, or if a name is empty, which is also the target of a rule that has none.
+func (r *relabeller) findMapped(rule *rule, in []wire.Label) bool {
+	r.mapped = r.mapped[:0]
+	for i, known := range r.resultsForNames(rule, in) {
+		if !known.isKept || in[i].Value == "" {
+			continue
+		}
+		if known.text == "" || valueOf(r.mapped, known.text) != "" {
+			return false
+		}
+		r.mapped = append(r.mapped, wire.Label{Name: known.text, Value: in[i].Value})
+	}
+	return true
+}
+
+// resultsForNames returns the result of a labeldrop, labelkeep or labelmap rule for each label. Most series have the
+// same names as the series before.
+func (r *relabeller) resultsForNames(rule *rule, in []wire.Label) []result {
+	for i, l := range in {
+		if i == len(rule.latest) {
+			rule.latest = append(rule.latest, r.resultForName(rule, l.Name))
+		} else if rule.latest[i].name != l.Name {
+			rule.latest[i] = r.resultForName(rule, l.Name)
+		}
+	}
+	return rule.latest[:len(in)]
+}
+
 func (r *relabeller) resultForName(rule *rule, name string) result {
 	known, ok := rule.results[name]
 	if !ok {
-		known = result{rule.Regex.MatchString(name) == (rule.Action == relabel.LabelKeep), strings.Clone(name)}
-		r.remember(rule, known.text, known)
+		known.name = strings.Clone(name) // the body's memory is used again
+		known.isKept = rule.Regex.MatchString(name) != (rule.Action == relabel.LabelDrop)
+		if rule.Action == relabel.LabelMap && known.isKept {
+			known.text = rule.Regex.ReplaceAllString(known.name, rule.Replacement)
+		}
+		r.remember(rule, known.name, known)
 	}
 	return known
 }
@@ -188,7 +236,7 @@ func (r *relabeller) resultFor(rule *rule, values []string) result {
 }
 
 func (r *relabeller) remember(rule *rule, key string, known result) {
-	const entryBytes = 80
+	const entryBytes = 96
 	if r.remembered += entryBytes + len(key) + len(known.text); r.remembered > rememberedBytesMax {
 		r.remembered = 0
 		for i := range r.rules {
@@ -226,15 +274,15 @@ func setLabel(in []wire.Label, name, value string) []wire.Label {
 	return in
 }
 
-// applyToAllLabels applies r.anyLabel to the labels of a series.
-func (r *relabeller) applyToAllLabels(in []wire.Label) ([]wire.Label, bool) {
+// applyToAllLabels applies rules to the labels of a series, without remembered results.
+func (r *relabeller) applyToAllLabels(in []wire.Label, rules ...*relabel.Config) ([]wire.Label, bool) {
 	r.scratch.Reset()
 	for _, l := range in {
 		r.scratch.Add(l.Name, l.Value)
 	}
 	r.scratch.Sort()
 	r.builder.Reset(r.scratch.Labels())
-	if !relabel.ProcessBuilder(r.builder, r.anyLabel...) {
+	if !relabel.ProcessBuilder(r.builder, rules...) {
 		return nil, false
 	}
 	r.out = r.out[:0]

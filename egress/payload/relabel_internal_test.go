@@ -3,6 +3,7 @@ package payload
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"testing"
 
 	"github.com/prometheus/common/model"
@@ -32,7 +33,7 @@ func TestRememberedResultsAreThoseOfPrometheus(t *testing.T) {
 			c.Regex = relabel.MustNewRegexp(regex)
 		}
 		c.TargetLabel = rapid.OneOf(name, name, name, rapid.SampledFrom([]string{"", "new", "x$1"})).Draw(t, "target")
-		c.Replacement = rapid.SampledFrom([]string{"$1", "", "a", "$2-$1"}).Draw(t, "replacement")
+		c.Replacement = rapid.SampledFrom([]string{"$1", "", "a", "$2-$1", "${1}b"}).Draw(t, "replacement")
 		if c.Validate(model.UTF8Validation) != nil {
 			return &relabel.Config{Action: relabel.LabelDrop, Regex: c.Regex}
 		}
@@ -75,4 +76,31 @@ func TestLabelMapOntoOneNameAfterAnotherRule(t *testing.T) {
 	in := []wire.Label{{Name: "__name__", Value: "m"}, {Name: "a", Value: "b"}}
 	got, _ := newRelabeller([]*relabel.Config{&rename, &merge}).applyRules(in)
 	expect.Equal(t, "the label a", valueOf(got, "a"), want.Get("a"))
+}
+
+// BenchmarkLabelMap compares a labelmap rule with and without remembered results.
+func BenchmarkLabelMap(b *testing.B) {
+	rule := relabel.DefaultRelabelConfig
+	rule.Action, rule.Regex, rule.Replacement = relabel.LabelMap, relabel.MustNewRegexp("(namespace|pod)"), "kubernetes_$1"
+	var request prompb.WriteRequest
+	for i := range 2000 {
+		series := labels.FromStrings("__name__", fmt.Sprint("metric_", i%40), "cluster", "production", "job", "kubelet",
+			"instance", "10.0.0.1:10250", "namespace", fmt.Sprint("team-", i%17), "pod", fmt.Sprint("pod-", i/40),
+			[]string{"code", "le", "mode"}[i/10%3], fmt.Sprint(i))
+		request.Timeseries = append(request.Timeseries,
+			prompb.TimeSeries{Labels: prompb.FromLabels(series, nil), Samples: []prompb.Sample{{Timestamp: 1}}})
+	}
+	var body wire.Request
+	expect.NoError(b, body.Scan(expect.Value(request.Marshal()), wire.V1, wire.Labels{}))
+	r := newRelabeller([]*relabel.Config{&rule})
+	run := func(name string, apply func([]wire.Label) ([]wire.Label, bool)) {
+		b.Run(name, func(b *testing.B) {
+			var raw []byte
+			for b.Loop() {
+				raw, _, _ = body.Relabel(raw, nil, apply)
+			}
+		})
+	}
+	run("remembered", r.applyRules)
+	run("Prometheus", func(in []wire.Label) ([]wire.Label, bool) { return r.applyToAllLabels(in, &rule) })
 }
