@@ -4,7 +4,10 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/highlander-io/highlander/egress/client"
 	"github.com/highlander-io/highlander/egress/flow"
@@ -18,41 +21,106 @@ import (
 // concurrently with the backlog, and does not move the cursor, which has already passed their batches.
 func (s *Sender) RetryDeadLetters(ctx context.Context) error {
 	const checkInterval = 250 * time.Millisecond
-	for pause, failures := checkInterval, 0; flow.Sleep(ctx, pause) == nil; {
+	for pause, failures, marked := checkInterval, 0, 0; flow.Sleep(ctx, pause) == nil; {
 		pause = periodic.Until(checkInterval)
-		for _, l := range s.Raft.State.DeadLettersToRetry(s.Finder.Lane.Destination) {
-			if !s.Raft.Handles(s.Finder.Lane, l.Group) {
-				continue
-			}
-			a, err := s.sendDeadLetter(ctx, &l)
+		letters := slices.DeleteFunc(s.Raft.State.DeadLettersToRetry(s.Finder.Lane.Destination), func(l fsm.DeadLetter) bool {
+			return !s.Raft.Handles(s.Finder.Lane, l.Group)
+		})
+		isGrowing := len(letters) > marked // a command marks its letters concurrently, so an older one may still follow
+		marked = len(letters)
+		if isGrowing {
+			continue
+		}
+		for q := newLetterQueue(s.Filter, s.Pace, letters); q.len() > 0; {
+			left := q.len()
+			failure, err := s.sendLetterRound(ctx, q)
 			if err != nil {
 				return err
 			}
-			if verdict.IsFailure(a) && a.Outcome != client.NotAllowed {
+			marked = q.len()
+			if marked < left {
+				failures = 0
+			}
+			if failure != nil {
 				failures++
-				pause = max(pause, a.RetryAfter, s.Limits.Backoff(failures))
+				pause = max(pause, failure.RetryAfter, s.Limits.Backoff(failures))
 				break
-			}
-			op := &fsm.DeadLetterOp{Op: fsm.OpDelivered, ID: l.ID}
-			if a.Outcome != client.Delivered {
-				op.Op, op.Status, op.Answer = fsm.OpRefused, a.Status, a.Text
-			}
-			failures = 0
-			if err := s.Raft.ChangeLetter(s.inFlight, op); err != nil {
-				return fmt.Errorf("send dead letter %s: %w", l.ID, err)
 			}
 		}
 	}
 	return context.Cause(ctx)
 }
 
-// sendDeadLetter sends a dead letter once.
-func (s *Sender) sendDeadLetter(ctx context.Context, l *fsm.DeadLetter) (client.Answer, error) {
-	r, err := s.Filter.RequestFor(l)
-	if err != nil {
+// sendLetterRound sends the next requests of q concurrently, and commits the outcome of their letters. It leaves half of
+// max_shards to live samples. failure is set if a single letter has been neither accepted nor refused.
+func (s *Sender) sendLetterRound(ctx context.Context, q *letterQueue) (failure *client.Answer, err error) {
+	round := q.nextRound(max(s.Limits.Shards/2, 1))
+	answers := make([]client.Answer, len(round))
+	var all errgroup.Group
+	for i, letters := range round {
+		all.Go(func() (err error) {
+			if answers[i], err = s.sendLetters(ctx, letters); err != nil || !letters.isSettledBy(answers[i]) {
+				return err
+			}
+			return s.commitLetters(letters, answers[i])
+		})
+	}
+	if err := all.Wait(); err != nil {
+		return nil, err
+	}
+	for i, letters := range round {
+		q.record(letters, answers[i])
+		if len(letters) == 1 && !letters.isSettledBy(answers[i]) {
+			failure = &answers[i]
+		}
+	}
+	if test := q.takeRepeatTest(); test != nil && failure == nil {
+		a, err := s.sendLetterPart(ctx, test.sample)
+		q.recordRepeatTest(test, a.Outcome == client.Delivered)
+		return nil, err
+	}
+	return failure, nil
+}
+
+// isSettledBy reports whether a response is the outcome of each letter. A refusal of several letters does not show which
+// of them it is about.
+func (j joinedLetters) isSettledBy(a client.Answer) bool {
+	isRefusal := !verdict.IsFailure(a) || a.Outcome == client.NotAllowed
+	return a.Outcome == client.Delivered || isRefusal && len(j) == 1
+}
+
+// sendLetters sends dead letters once, in one request.
+func (s *Sender) sendLetters(ctx context.Context, letters joinedLetters) (client.Answer, error) {
+	if err := letters[0].unsendable; err != nil {
 		return client.Answer{Outcome: client.Refused, Text: "cannot be sent: " + err.Error()}, nil
 	}
-	return s.sendLetterPart(ctx, r)
+	r := letters.request()
+	a, err := s.sendLetterPart(ctx, r)
+	switch {
+	case len(r.Pieces) < len(letters): // one was left out as damaged, so the response is not about all of them
+		a.Outcome = client.Cancelled
+	case a.Outcome == client.TooLarge && len(letters) > 1:
+		s.Pace.RecordTooLarge(r.Size())
+	}
+	return a, err
+}
+
+// commitLetters deletes delivered letters, or stores the new refusal. Concurrent entries share a write of the log.
+func (s *Sender) commitLetters(letters joinedLetters, a client.Answer) error {
+	var all errgroup.Group
+	for _, l := range letters {
+		all.Go(func() error {
+			op := &fsm.DeadLetterOp{Op: fsm.OpDelivered, ID: l.id}
+			if a.Outcome != client.Delivered {
+				op.Op, op.Status, op.Answer = fsm.OpRefused, a.Status, a.Text
+			}
+			if err := s.Raft.ChangeLetter(s.inFlight, op); err != nil {
+				return fmt.Errorf("send dead letter %s: %w", l.id, err)
+			}
+			return nil
+		})
+	}
+	return all.Wait()
 }
 
 // sendLetterPart sends a dead letter, or a part of one. Classic series can make a letter far larger than it is in the
