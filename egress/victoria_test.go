@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/prometheus/prompb"
+
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -28,5 +30,42 @@ func TestStatusHasTheMistakesOfAVictoriaMetricsSetup(t *testing.T) {
 		expect.Equal(t, "flag after its removal", statusOf(e, "lts").StreamDedupFlag, "")
 		time.Sleep(11 * time.Minute)
 		expect.Equal(t, "header after the last request", statusOf(e, "lts").OverriddenTenant, "")
+	})
+}
+
+func TestVictoriaMetricsGetsMetadataAgainAfterItsRestart(t *testing.T) {
+	run(t, "a vmagent as the source", func(t *testing.T) {
+		received := 0
+		up := func(w *write) answer {
+			received += int(w.counts.Metadata)
+			return answer{status: 204, header: map[string]string{"X-Server-Hostname": "vm"}}
+		}
+		c, s := newRig(t, up)
+		s.startPage = "Single-node VictoriaMetrics"
+		c.lead(c.egress(withDefaults()))
+		metadataOf := func(scrapes int) int {
+			for range scrapes {
+				now := []prompb.Sample{{Timestamp: time.Now().UnixMilli()}}
+				c.write("", &prompb.WriteRequest{
+					Timeseries: []prompb.TimeSeries{{Labels: labelsOf("m"), Samples: now}},
+					Metadata:   []prompb.MetricMetadata{{MetricFamilyName: "m", Help: "help"}},
+				})
+				c.write("", &prompb.WriteRequest{Metadata: []prompb.MetricMetadata{{MetricFamilyName: "sent_separately"}}})
+				time.Sleep(15 * time.Second)
+			}
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			n := received
+			received = 0
+			return n
+		}
+		metadataOf(2)
+		expect.Equal(t, "entries while it runs", metadataOf(4), 0)
+		s.program(func(*write) answer { return answer{cut: true} })
+		metadataOf(1)
+		s.program(up)
+		expect.Equal(t, "it gets entries after the restart", metadataOf(2) >= 2, true)
+		expect.Equal(t, "later entries", metadataOf(4), 0)
+		expect.Equal(t, "outcome", outcome(c.drained(t, "lts")), "delivered 13, dead letters 0, dropped map[]")
 	})
 }

@@ -94,6 +94,9 @@ type Allowed struct {
 	ReadsZstd bool
 	// StreamDedupFlag is the flag with which the storage keeps only one sample of a series per interval of arrival.
 	StreamDedupFlag string
+	// RemembersMetadata says that metadata need not come with the samples that it describes. Vector, which may be behind
+	// a vmagent, takes a sample's type from the same request.
+	RemembersMetadata bool
 }
 
 // Repeats says how much sample time a request may span per series. A request whose response is lost is sent again, and
@@ -162,8 +165,9 @@ func Decide(d Declared, s Shown) Allowed {
 		CustomBuckets:   customBuckets,
 		MayAskHandshake: s.ShakesHands == Unknown && !customBuckets.IsConverted(),
 		// A highlander behind vmauth has the header too.
-		ReadsZstd:       !d.HasCompression && (s.NamesHost == Yes || s.ShakesHands == Yes) && s.IsHighlander != Yes,
-		StreamDedupFlag: s.StreamDedupFlag,
+		ReadsZstd:         !d.HasCompression && (s.NamesHost == Yes || s.ShakesHands == Yes) && s.IsHighlander != Yes,
+		StreamDedupFlag:   s.StreamDedupFlag,
+		RemembersMetadata: s.Product == VictoriaMetrics,
 	}
 }
 

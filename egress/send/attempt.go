@@ -253,6 +253,7 @@ func (s *Sender) recordFailure(p *part, a client.Answer, began flow.Moment) (inR
 			p.state.Phase = verdict.Offered
 		}
 	}
+	s.Filter.ResendMetadata()
 	if a.Outcome == client.Cancelled || r.Counts().Samples() == 0 { // no sample may wait for metadata
 		return 0
 	}
