@@ -43,6 +43,22 @@ func measureRelabelling(s *harness.Stage, o options) {
 	))
 }
 
+// measureLabelMap compares the CPU time for a labelmap rule, alone and after other rules, with that of 1.12.0.
+func measureLabelMap(s *harness.Stage, o options) {
+	const labelMap = `{"action": "labelmap", "regex": "(namespace|pod)", "replacement": "kubernetes_$1"}]`
+	for _, row := range []struct{ name, rules string }{
+		{"alone", "[" + labelMap}, {"after five other rules", strings.TrimSuffix(ordinaryRules, "]") + "," + labelMap},
+	} {
+		destinations := withRules(s, row.rules)
+		base := competitor{name: "1.12.0", start: func(s *harness.Stage, to *sink) system {
+			set := func(c *harness.Cluster) { c.SetDestinations(destinations(to)...) }
+			return startNodes(1, asRelease(s, harness.Release1120), set)(s, to)
+		}}
+		fmt.Printf("a labelmap rule, %s; aim 1.0 of 1.12.0:\n", row.name)
+		compareSteadyPair(s, o, append([]competitor{base}, besideRelease(s, "standalone", destinations)...))
+	}
+}
+
 // measureDestinations compares the CPU time for many destinations, each with its own rules, with that for one
 // destination without rules.
 func measureDestinations(s *harness.Stage, o options) {
