@@ -149,3 +149,27 @@ func TestOnlySamplesOfScrapesShowAGap(t *testing.T) {
 	write(fixture.Series("up", 403_000))
 	expect.Equal(t, "largest gap once the other target's up has come", c.LargestGap(), 23_000)
 }
+
+// A pod was replaced under the same address, and only the new source has sent the old pod's stale markers. Those of
+// the buckets are in two requests, and must get the same cutoff.
+func TestMarkerOfAReplacedPodIsNoSignOfARenamedTarget(t *testing.T) {
+	const lastScrape, ended, boundary = 100_000, 120_000, 220_000
+	ofPod := func(metric, pod string, at int64, v float64) prompb.TimeSeries {
+		s := fixture.Series(metric, at, "instance", "p", "job", "app", "pod", pod)
+		s.Samples[0].Value = v
+		return s
+	}
+	b := cutoff.NewBuilder(cutoff.Switchover{
+		OpenSwitchover: fsm.OpenSwitchover{From: 1, Index: 1000, Boundary: boundary},
+		Former:         "a", Guard: guard * time.Millisecond, Present: boundary, IsLikelyReplica: true,
+	})
+	for _, at := range []int64{lastScrape - 60_000, lastScrape} {
+		b.Use(batch(t, 1, "a", at, ofPod("up", "old", at, 1), ofPod("latency_bucket", "old", at, 1)))
+	}
+	b.Use(batch(t, 2, "a", boundary, ofPod("up", "new", boundary, 1)))
+	c := b.Cutoffs()
+	stale := math.Float64frombits(value.StaleNaN)
+	for _, metric := range []string{"latency_bucket", "up", "latency_bucket"} {
+		expect.Equal(t, "cutoff of "+metric, cutoffOf(t, c, ofPod(metric, "old", ended, stale)), lastScrape+guard)
+	}
+}

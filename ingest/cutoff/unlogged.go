@@ -211,7 +211,7 @@ func (c *Cutoffs) cutoffsOfRenamed(r Request) (byHash map[uint64]int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i := range r.Series {
-		if !r.Series[i].IsUp() {
+		if s := &r.Series[i]; !s.IsUp() || s.HasStaleMarker() { // a marker ends a pod whose address has been reused
 			continue
 		}
 		if address, isBehind := c.isBehindItsAddress(r, i, c.distanceMaxOf(r.Hashes[i])); isBehind {
