@@ -121,3 +121,30 @@ func TestBucketsEndTogetherBeforeTheNewSourcesMarkers(t *testing.T) {
 	table.Hold(ofPod(t, "old", ofA, stale, "+Inf", "up"), "a", &standby.Item{}, 0)
 	expect.Equal(t, "the marker of +Inf", admit(table, ofPod(t, "old", ofB, stale, "+Inf")), fmt.Sprint([]int64{ofA}))
 }
+
+// withLabel is ofPod for the pod "p", with a label that tells it from an earlier pod of that name.
+func withLabel(t *testing.T, generation string, at int64, v float64, series ...string) fill.Body {
+	var req prompb.WriteRequest
+	for _, name := range series {
+		s := fixture.Series("latency_bucket", at, "instance", "p", "job", "app", "le", name, "pod", generation)
+		if name == "up" {
+			s = fixture.Series("up", at, "instance", "p", "job", "app", "pod", generation)
+		}
+		s.Samples[0].Value = v
+		req.Timeseries = append(req.Timeseries, s)
+	}
+	return bodyOf(t, &req, 1000*interval)
+}
+
+// Until its `up` arrives, the new pod's first bucket counts as a series of the pod that it replaces.
+func TestFirstScrapeOfAPodWithAReusedAddressIsCompletedAfterASwitchover(t *testing.T) {
+	const first = 10*interval + 1000
+	table := newPair(t, "b")
+	admit(table, withLabel(t, "1", 8*interval, 1, "1", "+Inf", "up"))
+	admit(table, withLabel(t, "1", 9*interval, 1, "1", "+Inf", "up"))
+	admit(table, withLabel(t, "2", first, 1, "1"))
+	table.SetCurrent("b")
+	table.Hold(withLabel(t, "2", first, 1, "+Inf", "up"), "a", &standby.Item{}, 0)
+	fills := admit(table, withLabel(t, "2", first+6000, 2, "up", "1", "+Inf"))
+	expect.Equal(t, "the fills of `up` and +Inf", fills, fmt.Sprint([]int64{first, first}))
+}
