@@ -238,7 +238,14 @@ func (t *Table) expectsSampleOf(former sourceID, r *row) bool {
 	case r.has(isEnded) && !g.lastIsOfFailure(r): // it has ended while its target was up, and will not come back
 		return false
 	}
-	last := g.before(forever, func(sc *scrape) bool { return sc.source == former && sc.verdict == taken })
+	last := g.before(forever, func(sc *scrape) bool {
+		if sc.source != former || sc.verdict != taken {
+			return false
+		}
+		// A whole scrape without the series may be another endpoint's, and then says nothing about the one before it.
+		mayBeOfOtherEndpoint := g.sharesUp() && sc.time > r.last && sc.state == good && g.isSurelyWhole(sc)
+		return !mayBeOfOtherEndpoint
+	})
 	if last == nil || !t.isMissingFrom(r, last) { // there is no such scrape, or its sample has arrived
 		return false
 	}

@@ -148,3 +148,37 @@ func TestFirstScrapeOfAPodWithAReusedAddressIsCompletedAfterASwitchover(t *testi
 	fills := admit(table, withLabel(t, "2", first+6000, 2, "up", "1", "+Inf"))
 	expect.Equal(t, "the fills of `up` and +Inf", fills, fmt.Sprint([]int64{first, first}))
 }
+
+// a has sent only `up` of its last scrape of the slow endpoint, and then a whole scrape of the fast one.
+func TestNewSourceWaitsForTheRestOfAScrapeWhoseUpIsShared(t *testing.T) {
+	const slow, fast, last = 30_000, 5000, 10 * 30_000
+	ofEndpoint := func(at int64, metrics ...string) fill.Body {
+		var req prompb.WriteRequest
+		for _, metric := range metrics {
+			s := fixture.Series(metric, at, "instance", "api", "job", "apiserver")
+			s.Samples[0].Value = 1 // also the size of each scrape
+			req.Timeseries = append(req.Timeseries, s)
+		}
+		return bodyOf(t, &req, 1000*interval)
+	}
+	const size = "scrape_samples_post_metric_relabeling"
+	table := newPair(t, "b")
+	for at := int64(slow); at <= last; at += fast {
+		switch {
+		case at == last:
+			admit(table, ofEndpoint(at, "up", size))
+		case at%slow == 0:
+			admit(table, ofEndpoint(at, "latency_bucket", "up", size))
+		}
+		admit(table, ofEndpoint(at+2000, "healthcheck", "up", size))
+	}
+	table.SetCurrent("b")
+	wait := func() fill.Wait {
+		table.Inspect(ofEndpoint(last-12_000, "latency_bucket"))
+		wait, _ := table.JudgeWait(fill.Patience{Former: "a"})
+		return wait
+	}
+	expect.Equal(t, "before the rest has come", wait(), fill.ForFormer)
+	table.Hold(ofEndpoint(last, "latency_bucket"), "a", &standby.Item{}, 0)
+	expect.Equal(t, "afterwards", wait(), fill.NoWait)
+}
