@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/prometheus/prompb"
 
+	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -166,4 +167,31 @@ func TestPostponedSampleIsNoSkip(t *testing.T) {
 		}
 		c.expectSwitchovers(0)
 	})
+}
+
+// The server crashes after each of its paths has sent another part of a scrape. It is back before the group counts as
+// silent.
+func TestChangeOfPathAfterARestartChoosesThePathWithMostOfTheLastScrape(t *testing.T) {
+	t.Parallel()
+	a3 := fsm.JoinPath("a", "n3")
+	for _, spares := range [][]string{{a2, a3}, {a3, a2}} {
+		run := func(name string, hasPartInUse bool, resuming ...string) {
+			runFills(t, name+", and the rest is on "+fsm.PathOf(spares[0]), 1, func(c *cluster) {
+				c.sendVia(3*time.Minute, a1, a2, a3)
+				scrape := scrapeOf(c.now(), "other", "up", "fast_bucket", "slow_bucket")
+				if hasPartInUse {
+					c.expect(204, bodyV1(c, scrape[0]), via(a1))
+				}
+				c.expect(202, bodyV1(c, scrape...), via(spares[0]))
+				c.expect(202, bodyV1(c, scrape[:2]...), via(spares[1]))
+				pass(9 * time.Second)
+				c.sendVia(time.Minute, resuming...)
+				c.expectSwitchovers(1)
+				c.expectScrapesInOrder("slow_bucket/other", 1)
+				c.expectScrapesInOrder("up/t", 36+12)
+			})
+		}
+		run("the path in use stays away", true, a2, a3)
+		run("the path in use skips the scrape", false, a2, a3, a1)
+	}
 }

@@ -29,18 +29,22 @@ const (
 	// than shardSkew older than the period of interest.
 	knownRequestsMax = 16
 	shardSkew        = 15 * time.Second
+	// comparingMax is how long comparing the spare paths may delay a switchover.
+	comparingMax = 2 * time.Second
 )
 
 // pathEnd has the last buffered requests of a spare path.
 type pathEnd struct {
 	source standby.Source
 	items  []*standby.Item
-	// within spans the path's samples inside the requested period. It is zero if there are none.
-	within fsm.Period
+	// samples counts the path's samples inside the requested period. skippedFrom is the time of the oldest one that is
+	// evidence of a skip, or 0.
+	samples     int
+	skippedFrom int64
 }
 
 // readEnds reads the last buffered requests of each spare path of the current server, and finds which of their sample
-// times lie strictly inside p. The path with the newest such sample comes first, because it has got furthest.
+// times lie strictly inside p. The path with the most such samples comes first, because it has got furthest.
 func (e *Elector) readEnds(ctx context.Context, g *fsm.Group, p fsm.Period) (ends []pathEnd, err error) {
 	for _, name := range g.SourcesNamed(fsm.ServerOf(g.Current)) {
 		if name == g.Current {
@@ -52,12 +56,12 @@ func (e *Elector) readEnds(ctx context.Context, g *fsm.Group, p fsm.Period) (end
 		}
 		ends = append(ends, end)
 	}
-	slices.SortStableFunc(ends, func(a, b pathEnd) int { return cmp.Compare(b.within.To, a.within.To) })
+	slices.SortStableFunc(ends, func(a, b pathEnd) int { return cmp.Compare(b.samples, a.samples) })
 	return ends, nil
 }
 
 // readEnd reads a spare path's buffered requests from the newest backwards, collects them in end.items, and records in
-// end.within which of their sample times lie inside p. Shards do not send in time order, so one old request does not
+// end which of their sample times lie inside p. Shards do not send in time order, so one old request does not
 // end the search. It stops after knownRequestsMax requests with nothing new, or at a request that is more than
 // shardSkew older than p.
 func (e *Elector) readEnd(ctx context.Context, end *pathEnd, p fsm.Period) error {
@@ -73,7 +77,8 @@ func (e *Elector) readEnd(ctx context.Context, end *pathEnd, p fsm.Period) error
 					known++
 				}
 				end.items = append(end.items, it)
-				end.within = extendWithin(end.within, rq.Scan, p, e.skipEvidence(it))
+				end.skippedFrom = oldestWithin(end.skippedFrom, rq.Scan, p, e.skipEvidence(it))
+				forTimesWithin(rq.Scan, p, anySeries, func(int64) { end.samples++ })
 			}
 			return context.Cause(ctx)
 		})
@@ -94,23 +99,27 @@ func (e *Elector) skipEvidence(it *standby.Item) func(*wire.Series) bool {
 	return anySeries
 }
 
-// anySeries is a filter for extendWithin that accepts every series.
+// anySeries is a filter for forTimesWithin that accepts every series.
 func anySeries(*wire.Series) bool { return true }
 
-// extendWithin extends found to include the sample times strictly inside p. It considers only valid series for which
-// counts returns true.
-func extendWithin(found fsm.Period, scan *decode.Scan, p fsm.Period, counts func(*wire.Series) bool) fsm.Period {
+// oldestWithin returns the oldest of found and the times that forTimesWithin selects. 0 stands for no time.
+func oldestWithin(found int64, scan *decode.Scan, p fsm.Period, counts func(*wire.Series) bool) int64 {
+	forTimesWithin(scan, p, counts, func(ms int64) { found = min(ms, cmp.Or(found, ms)) })
+	return found
+}
+
+// forTimesWithin calls use with each sample time strictly inside p, of the valid series for which counts returns true.
+func forTimesWithin(scan *decode.Scan, p fsm.Period, counts func(*wire.Series) bool, use func(ms int64)) {
 	for i := range scan.Series {
 		if s := &scan.Series[i]; s.Reason != "" || !counts(s) {
 			continue
 		}
 		scan.Times(i, func(ms int64) {
 			if p.From < ms && ms < p.To {
-				found = fsm.Period{From: min(ms, cmp.Or(found.From, ms)), To: max(ms, found.To)}
+				use(ms)
 			}
 		})
 	}
-	return found
 }
 
 // afterAccepted returns the period from the group's newest accepted sample to the latest plausible sample time.
@@ -121,6 +130,38 @@ func (e *Elector) afterAccepted(id fsm.GroupID) fsm.Period {
 // changeOfPath returns the switchover that makes to, a spare path of the current server, the group's current source.
 func (e *Elector) changeOfPath(g *fsm.Group, to standby.Source) fsm.Switchover {
 	return fsm.Switchover{Group: g.ID, FromEpoch: g.Epoch, To: to.Name, Reason: fsm.ReasonPath, Time: e.deps.Now().UnixMilli()}
+}
+
+// fullestPath returns the spare path that should take over. That is chosen, the switchover rule's choice, unless the
+// server may have restarted and another path has more of its last scrapes. The backfill continues beyond the restart,
+// so those samples would be out of order afterwards. Samples that may still be queued are not compared.
+func (e *Elector) fullestPath(ctx context.Context, chosen standby.Source) string {
+	g, _ := e.deps.State.Group(chosen.Group)
+	if !e.hasPausedSince(chosen, time.UnixMilli(g.NewestAccepted)) { // the usual case: only a node has failed
+		return chosen.Name
+	}
+	ctx, cancel := context.WithTimeout(ctx, comparingMax)
+	defer cancel()
+	ends, err := e.readEnds(ctx, &g, fsm.Period{
+		From: g.NewestAccepted - shardSkew.Milliseconds(), To: e.deps.Tracker.BatchTime(g.ID).Add(-skipMin).UnixMilli(),
+	})
+	at := slices.IndexFunc(ends, func(end pathEnd) bool { return end.source == chosen })
+	if err != nil || at < 0 || ends[at].samples == ends[0].samples { // after an error, the switchover is more urgent
+		return chosen.Name
+	}
+	return ends[0].source.Name
+}
+
+// hasPausedSince reports whether a path's buffered requests have a pause after a time, as long as that of a restart.
+func (e *Elector) hasPausedSince(path standby.Source, since time.Time) bool {
+	last := since.UnixMicro()
+	for _, arrived := range e.deps.Standbys.Arrivals(path) {
+		if arrived-last > skipMin.Microseconds() {
+			return true
+		}
+		last = max(last, arrived)
+	}
+	return false
 }
 
 // checkSkip returns nil if a live request may be written. If a spare path has samples that the request's path has
@@ -139,7 +180,7 @@ func (e *Elector) checkSkip(ctx context.Context, rq *decode.Request, epoch uint6
 	if skipped.From == 0 || rq.Scan.Counts.MaxTime <= skipped.From+skipMin.Milliseconds() {
 		return nil
 	}
-	skipped.To = extendWithin(fsm.Period{}, rq.Scan, skipped, anySeries).From // an exporter's old timestamps do not hide a skip
+	skipped.To = oldestWithin(0, rq.Scan, skipped, anySeries) // an exporter's old timestamps do not hide a skip
 	if skipped.To <= skipped.From+skipMin.Milliseconds() {
 		return nil
 	}
@@ -155,7 +196,7 @@ func (e *Elector) checkSkip(ctx context.Context, rq *decode.Request, epoch uint6
 		return err
 	}
 	for _, end := range ends {
-		if end.within.From != 0 && end.within.From < skipped.To-skipMin.Milliseconds() {
+		if end.skippedFrom != 0 && end.skippedFrom < skipped.To-skipMin.Milliseconds() {
 			return e.switchBefore(ctx, rq, e.changeOfPath(&g, end.source), epoch)
 		}
 	}
@@ -226,7 +267,7 @@ func (e *Elector) examineGroup(ctx context.Context, id fsm.GroupID) (hasNothingM
 }
 
 // findPathWithMore returns a spare path whose last buffered requests have samples that are missing from the log. It
-// prefers the path with the newest samples. The missing samples need not be newer than the log's: the path in use may
+// prefers the path with the most new samples. The missing samples need not be newer than the log's: the path in use may
 // have stopped in the middle of a scrape.
 func (e *Elector) findPathWithMore(ctx context.Context, g *fsm.Group) (to standby.Source, isFound bool, err error) {
 	ends, err := e.readEnds(ctx, g, e.afterAccepted(g.ID))

@@ -68,6 +68,9 @@ func (e *Elector) proposeSwitchover(ctx context.Context, id fsm.GroupID) *propos
 	if !due {
 		return nil
 	}
+	if change.Reason == fsm.ReasonPath {
+		change.To = e.fullestPath(ctx, standby.Source{Group: id, Name: change.To})
+	}
 	return e.proposeChange(change, current)
 }
 
