@@ -81,6 +81,9 @@ func (h *Health) IsFailing() bool { return h.Report().State != Up }
 // HasFailed is Evidence.HasFailed.
 func (h *Health) HasFailed(id fsm.GroupID) bool { return h.evidence.HasFailed(id) }
 
+// IsInDoubt is Evidence.isInDoubt.
+func (h *Health) IsInDoubt(id fsm.GroupID) bool { return h.evidence.isInDoubt(id) }
+
 // IsAccepting reports whether the destination has accepted samples of the lane, and has not failed since.
 func (h *Health) IsAccepting() bool {
 	h.mu.Lock()

@@ -12,6 +12,8 @@ const (
 	stallMin, stallFactor = 2 * time.Second, 2
 	// From this average size on, sending each batch in its own request is cheaper than decoding and joining them.
 	largeBatchBytes = 32 << 10
+	// With more groups, a request for each would cost more after an outage than regrouping saves.
+	fewGroupsMax = 16
 )
 
 // situation holds the facts from which decide chooses a mode.
@@ -22,15 +24,17 @@ type situation struct {
 	followsFull   bool          // the previous stretch was full
 	isReadEarly   bool          // much of the previous regrouped range is still being sent
 	hasDeadline   bool          // it waits for batch_send_deadline
-	isNewestFirst bool
+	isNewestFirst bool          // the lane has the live samples of a destination with newest_first
 
 	isBacklog bool // the previous mode has called the stretch a backlog
 	hasBegun  bool // the previous mode was to read it
 
 	isFailing, isAccepting bool
-	isTenantRefused        bool // the last failure has refused or limited a tenant
-	isFastLink             bool // the link is faster than the node can regroup
-	hasSeveralGroups       bool
+	isTenantRefused        bool          // the last failure has refused or limited a tenant
+	isFastLink             bool          // the link is faster than the node can regroup
+	hasFewGroups           bool          // at most fewGroupsMax, all of one tenant
+	hasIdleGroup           bool          // one of them has batches in the log, but no request
+	hasGroupInDoubt        bool          // one of them has requests, but none was accepted since the last failure
 	unfinished, inFlight   int           // the bytes of unfinished tasks, and the bytes that may be in flight
 	sinceProgress, slowest time.Duration // slowest is zero before the first response
 
@@ -92,9 +96,7 @@ func decide(s situation) (m mode) {
 func decideWaiting(s situation) mode {
 	switch {
 	case s.isLongBacklog():
-	case s.isNewestFirst:
-		return mode{action: readLive, reason: "live samples must overtake a backlog without delay"}
-	case s.hasSeveralGroups, s.isTenantRefused:
+	case !s.hasFewGroups, s.isTenantRefused, s.hasIdleGroup && s.isStuck():
 		return mode{action: readLive, reason: "only requests show which groups are accepted"}
 	case s.isStalled() && !s.isFailing && !s.isBacklog:
 		// A storage without a window would count a test of repeats as a refused sample.
@@ -103,9 +105,17 @@ func decideWaiting(s situation) mode {
 		return mode{action: readLive, reason: "the destination keeps up"}
 	case s.isStalled():
 		return mode{action: awaitRequests, reason: "responses are overdue"}
+	case s.hasGroupInDoubt:
+		// Regrouping now would make the other groups wait for it, if it still fails.
+		return mode{action: awaitRequests, reason: "a group may not have recovered"}
+	case s.mayTestRepeats && !s.isFastLink && s.unfinished > 0:
+		// On a quick link, a few stretches would use up a short backlog before the test has ended.
+		return mode{action: awaitRequests, reason: "the requests of an outage may be testing repeats"}
 	}
 	switch {
 	case s.unfinished == 0:
+	case s.hasIdleGroup && s.isFailing:
+		return mode{action: readBacklog, reason: "a group without a request may be accepted"}
 	case !s.isAccepting:
 		return mode{action: awaitRequests, reason: "the destination accepts nothing"}
 	case s.mayTestRepeats && !s.isFastLink && s.unfinished > s.inFlight/2:
@@ -125,9 +135,17 @@ func (s situation) isOutage() bool {
 }
 
 // isStalled reports whether requests of some size have been without a response for much longer than usual. A link that
-// drops all packets causes the first error only after a whole scrape or more.
+// drops all packets causes the first error only after a whole scrape or more. With newest_first only an error counts,
+// because live samples may have to pass such a request.
 func (s situation) isStalled() bool {
-	return s.slowest > 0 && s.unfinished > largeBatchBytes && s.sinceProgress > max(stallMin, stallFactor*s.slowest)
+	isOverdue := s.slowest > 0 && s.sinceProgress > max(stallMin, stallFactor*s.slowest)
+	return isOverdue && s.unfinished > largeBatchBytes && !s.isNewestFirst
+}
+
+// isStuck reports whether there are requests, and none of them gets through at present. Unlike isStalled it ignores how
+// long responses take, because one request that has outlasted an outage makes that half a minute.
+func (s situation) isStuck() bool {
+	return s.unfinished > 0 && (s.isFailing || s.sinceProgress > stallMin)
 }
 
 func decideRegrouping(s situation) mode {

@@ -112,11 +112,13 @@ type plan struct {
 	tasks   []*task
 	tasksOf map[*payload.Account][]*cursor.Task
 	filling map[planSlot]*task
+	// keepsGroupsApart is set while any group may be the cause of a failure. A shared task would wait for all of them.
+	keepsGroupsApart bool
 }
 
 // planSlot says which pieces may be joined.
 type planSlot struct {
-	tenant                  string
+	tenant, group           string
 	protocol                wire.Protocol
 	level                   int
 	isMetadata, isRegrouped bool
@@ -143,6 +145,12 @@ func (o *order) begin(limit payload.Size) *plan {
 	}
 }
 
+// hasOpenTask reports whether samples of a group are planned, and have no outcome yet.
+func (o *order) hasOpenTask(id fsm.GroupID) bool {
+	g := o.groups[id]
+	return g != nil && slices.ContainsFunc(g.all, (*task).IsOpen)
+}
+
 // earlierTask returns the last open task of earlier stretches that has samples of a group, or nil.
 func (p *plan) earlierTask(id fsm.GroupID) *task {
 	if g := p.groups[id]; g != nil && len(g.all) > 0 {
@@ -162,6 +170,9 @@ func (p *plan) place(protocol wire.Protocol, shares sharing, piece payload.Piece
 	id := piece.Account.Group
 	slot := planSlot{tenant: id.Tenant, protocol: protocol, isMetadata: shares == sharesNothing, isRegrouped: piece.IsRegrouped}
 	slot.hasFailed = p.health.HasFailed(id)
+	if p.keepsGroupsApart {
+		slot.group = id.Name
+	}
 	if slot.isMetadata {
 		return p.addToSlot(slot, piece)
 	}

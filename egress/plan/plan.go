@@ -13,6 +13,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"math"
 	"slices"
 	"sync/atomic"
@@ -56,6 +57,7 @@ type Deps struct {
 	Share            *Share
 	Budget           *Budget
 	Committer        *cursor.Committer
+	Logger           *slog.Logger
 	OutOfOrderWindow time.Duration // zero: not known
 	Deadline         time.Duration // how long the first batch of a stretch waits for more
 	FullBatch        uint64        // this many samples are sent before the deadline; zero: all wait
@@ -104,6 +106,8 @@ type planner struct {
 	regroupAgain time.Time
 	// regroupedBytes is the weight of the requests that the last stretch has regrouped.
 	regroupedBytes int
+	// logged has the time at which each reason was last logged.
+	logged map[string]time.Time
 }
 
 // openStretch is a stretch whose tasks may not all have ended.
@@ -140,6 +144,7 @@ func Run(ctx context.Context, d Deps, at uint64) error {
 		Deps: d, reader: d.Log.Open(d.Lane, at), decoder: d.Filter.NewDecoder(), ended: make(chan struct{}, 1),
 		order:  &order{open: map[uint32]*task{}, groups: map[fsm.GroupID]*groupOrder{}, health: d.Health},
 		newest: math.MinInt64, repeatZone: repeatZone{upTo: d.Log.State.Applied(), begin: math.MinInt64},
+		logged: map[string]time.Time{},
 	}
 	defer p.reader.Close()
 	p.recordProgress()
@@ -328,7 +333,7 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 	var m mode
 	err := p.waitUntil(ctx, func(unfinished int) bool {
 		p.observe(s, first, unfinished)
-		m = decide(*s)
+		m = p.decide(*s)
 		if m.testsRepeats && !s.isBacklog {
 			p.Repeats.Want(first.Group.Tenant, p.Lane)
 		}
@@ -336,7 +341,8 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 		return s.hasBegun
 	})
 	next.bytesMax = int64(p.Share.partOf(min(s.inFlight, stretchBytesMax)))
-	if m.testsRepeats { // most of the backlog should be read after the test
+	// Most of the backlog should be read after the test, but other groups must not wait for one that fails.
+	if m.testsRepeats && !s.hasGroupInDoubt {
 		next.bytesMax, next.aheadMax = next.bytesMax/4, testAheadMax
 	}
 	if span := p.MaxSpan(first); span > 0 {
@@ -345,15 +351,45 @@ func (p *planner) beginStretch(ctx context.Context, next *stretch, first *backlo
 	return err
 }
 
+// decide returns the mode for a situation. It logs each reason at most once a minute.
+func (p *planner) decide(s situation) mode {
+	m := decide(s)
+	if time.Since(p.logged[m.reason]) >= time.Minute {
+		p.logged[m.reason] = time.Now()
+		p.Logger.Debug("planning requests", "reason", m.reason)
+	}
+	return m
+}
+
 // observe updates the facts that change while a stretch waits at its first batch.
 func (p *planner) observe(s *situation, first *backlog.Batch, unfinished int) {
 	s.isFailing, s.isAccepting = p.Health.IsFailing(), p.Health.IsAccepting()
 	s.isTenantRefused = p.Health.Report().IsAboutTenant
-	s.isFastLink, s.isNewestFirst = p.Pace.IsQuick(), p.IsNewestFirst
-	s.hasSeveralGroups = p.Log.State.HasSeveralGroups()
+	s.isFastLink, s.isNewestFirst = p.Pace.IsQuick(), p.IsNewestFirst && p.Lane.IsCommon()
+	p.observeGroups(s, first)
 	s.unfinished, s.inFlight = unfinished, p.Pace.BytesInFlight()
 	s.sinceProgress, s.slowest = time.Since(*p.progressed.Load()), p.Pace.Slowest()
 	s.repeatSpan, s.mayTestRepeats = p.Repeats.Span(first.Group.Tenant)
+}
+
+// observeGroups updates the facts about the groups. A storage often recovers for some tenants before others, so the
+// groups of several tenants never count as few.
+func (p *planner) observeGroups(s *situation, first *backlog.Batch) {
+	groups := p.Log.State.FewGroups(fewGroupsMax)
+	for id := range groups {
+		if id.Tenant != first.Group.Tenant {
+			groups = nil
+		}
+	}
+	s.hasFewGroups, s.hasIdleGroup, s.hasGroupInDoubt = groups != nil, false, false
+	for id, activeAt := range groups {
+		switch {
+		case p.order.hasOpenTask(id):
+			s.hasGroupInDoubt = s.hasGroupInDoubt || p.Health.IsInDoubt(id)
+		case activeAt >= first.Time && (!p.Lane.IsIsolated() || p.Lane.Carries(id, false)):
+			s.hasIdleGroup = true
+		}
+	}
 }
 
 // startStretch waits until a stretch can no longer make earlier samples too old, and then builds and starts its tasks.
@@ -378,6 +414,8 @@ func (p *planner) startStretch(ctx context.Context, next *stretch) error {
 		return err
 	}
 	plan := p.order.begin(p.Pace.Limit())
+	s := next.situation
+	plan.keepsGroupsApart = s.hasGroupInDoubt || s.hasFewGroups && s.isStalled()
 	if next.regrouped != nil {
 		if err := p.placeRegrouped(ctx, next, plan); err != nil {
 			return err
@@ -457,7 +495,7 @@ func (p *planner) recordProgress() {
 func (p *planner) placePlain(next *stretch, plan *plan) {
 	modes := map[fsm.GroupID]mode{}
 	for id := range next.groups {
-		modes[id] = decide(p.observePlain(next, id, plan))
+		modes[id] = p.decide(p.observePlain(next, id, plan))
 	}
 	for _, one := range next.plain {
 		m, protocol := modes[one.Account.Group], next.groups[one.Account.Group].protocol

@@ -43,6 +43,7 @@ func newSession(t *testing.T) *session {
 		Health:     flow.NewHealth(slog.New(slog.DiscardHandler), time.Now, flow.NewEvidence()),
 		Repeats:    &probe.Repeats{Profile: profile.New(profile.Declared{AcceptsRepeats: profile.No})},
 		Budget:     &plan.Budget{},
+		Logger:     slog.New(slog.DiscardHandler),
 		Allowances: func() plan.Allowances { return plan.Allowances{} },
 		MaxSpan:    func(*backlog.Batch) time.Duration { return 0 },
 		AwaitLanes: func(context.Context, []*payload.Account, int64) error { return nil },

@@ -184,7 +184,7 @@ func (p *planner) partOf(next *stretch, b *backlog.Batch) *groupPart {
 		s.repeatSpan, s.mayTestRepeats = p.Repeats.Span(b.Group.Tenant)
 		s.isResumed = next.regrouped.isResumed()
 		s.isRegroupingPaused = !time.Now().After(p.regroupAgain) || p.Share.isOversubscribed()
-		m := decide(s)
+		m := p.decide(s)
 		if m.testsRepeats {
 			p.Repeats.Want(b.Group.Tenant, p.Lane)
 		}
