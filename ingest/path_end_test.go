@@ -195,3 +195,19 @@ func TestChangeOfPathAfterARestartChoosesThePathWithMostOfTheLastScrape(t *testi
 		run("the path in use skips the scrape", false, a2, a3, a1)
 	}
 }
+
+// A reload replaces all remote_write entries. The former spare paths have nothing that the log lacks.
+func TestChangeOfPathPassesOverPathsThatWereRemoved(t *testing.T) {
+	t.Parallel()
+	for name, added := range map[string]string{"one entry": "a", "a new node": fsm.JoinPath("a", "n4")} {
+		runFills(t, name, 1, func(c *cluster) {
+			c.sendVia(3*time.Minute, a1, a2, fsm.JoinPath("a", "n3"))
+			pass(5 * time.Second)
+			c.sendVia(15*time.Second, added)
+			c.current("g", added)
+			c.sendVia(time.Minute, added)
+			c.expectSwitchovers(1)
+			c.expectScrapesInOrder("up/t", 36+3+12)
+		})
+	}
+}

@@ -41,6 +41,7 @@ type pathEnd struct {
 	// evidence of a skip, or 0.
 	samples     int
 	skippedFrom int64
+	newest      int64 // the time of the path's newest sample, also outside that period
 }
 
 // readEnds reads the last buffered requests of each spare path of the current server, and finds which of their sample
@@ -77,6 +78,7 @@ func (e *Elector) readEnd(ctx context.Context, end *pathEnd, p fsm.Period) error
 					known++
 				}
 				end.items = append(end.items, it)
+				end.newest = max(end.newest, c.MaxTime)
 				end.skippedFrom = oldestWithin(end.skippedFrom, rq.Scan, p, e.skipEvidence(it))
 				forTimesWithin(rq.Scan, p, anySeries, func(int64) { end.samples++ })
 			}
@@ -145,6 +147,8 @@ func (e *Elector) fullestPath(ctx context.Context, chosen standby.Source) string
 	ends, err := e.readEnds(ctx, &g, fsm.Period{
 		From: g.NewestAccepted - shardSkew.Milliseconds(), To: e.deps.Tracker.BatchTime(g.ID).Add(-skipMin).UnixMilli(),
 	})
+	// A path that got no further than the log may be gone, such as an entry that a reload has removed.
+	ends = slices.DeleteFunc(ends, func(end pathEnd) bool { return end.source != chosen && end.newest <= g.NewestAccepted })
 	at := slices.IndexFunc(ends, func(end pathEnd) bool { return end.source == chosen })
 	if err != nil || at < 0 || ends[at].samples == ends[0].samples { // after an error, the switchover is more urgent
 		return chosen.Name
