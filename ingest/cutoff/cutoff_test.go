@@ -173,3 +173,23 @@ func TestMarkerOfAReplacedPodIsNoSignOfARenamedTarget(t *testing.T) {
 		expect.Equal(t, "cutoff of "+metric, cutoffOf(t, c, ofPod(metric, "old", ended, stale)), lastScrape+guard)
 	}
 }
+
+// An agent puts all samples of a series into one entry. It has scraped the target under other labels than the former
+// source, until the target was removed.
+func TestRenamedTargetIsNoticedIfItsUpEndsInTheSameRequest(t *testing.T) {
+	const lastScrape, boundary = 200_000, 220_000
+	inRegion := func(metric, region string, at int64) prompb.TimeSeries {
+		return fixture.Series(metric, at, "instance", "p", "job", "app", "region", region)
+	}
+	b := cutoff.NewBuilder(cutoff.Switchover{
+		OpenSwitchover: fsm.OpenSwitchover{From: 1, Index: 1000, Boundary: boundary},
+		Former:         "a", Guard: guard * time.Millisecond, Present: boundary, IsLikelyReplica: true,
+	})
+	b.Begin(&batch(t, 1, "a", 1000).Entry)
+	for _, at := range []int64{lastScrape - 60_000, lastScrape} {
+		b.Use(batch(t, 1, "a", at, inRegion("up", "new", at)))
+	}
+	up := inRegion("up", "old", lastScrape-3000)
+	up.Samples = append(up.Samples, marker("up", lastScrape+12_000).Samples...)
+	expect.Equal(t, "cutoff of up", cutoffOf(t, b.Cutoffs(), up), lastScrape+guard)
+}

@@ -211,7 +211,8 @@ func (c *Cutoffs) cutoffsOfRenamed(r Request) (byHash map[uint64]int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i := range r.Series {
-		if s := &r.Series[i]; !s.IsUp() || s.HasStaleMarker() { // a marker ends a pod whose address has been reused
+		// A marker alone may end a pod whose address has been reused.
+		if s := &r.Series[i]; !s.IsUp() || s.HasStaleMarker() && s.Counts.Samples() == 1 {
 			continue
 		}
 		if address, isBehind := c.isBehindItsAddress(r, i, c.distanceMaxOf(r.Hashes[i])); isBehind {
