@@ -58,3 +58,26 @@ func TestFirstCustomBucketsAreCompleteIfTheirClassicFormWentToAnotherStorage(t *
 		expect.Equal(t, "h_sum", fmt.Sprint(got["h_sum"]), "[9@1]")
 	})
 }
+
+func TestFirstCustomBucketsAreCompleteIfTheirClassicFormWasRefused(t *testing.T) {
+	run(t, "", func(t *testing.T) {
+		got := contents{}
+		c, s := newRig(t, storesTheRest(func(p point) bool { return p.series == "h_sum" }))
+		c.lead(c.egress(to("lts")))
+		c.writeAs(wire.V2, floatSample("h_sum", 1, 9))
+		c.writeAs(wire.V2, floatSample("up", 1, 1))
+		c.drained(t, "lts")
+		expect.Equal(t, "dead letters", len(c.state.DeadLetters()), 1)
+		hasFailed := false
+		s.program(func(w *write) answer {
+			if !hasFailed {
+				hasFailed = true
+				return answer{status: http.StatusInternalServerError}
+			}
+			return got.accept(w)
+		})
+		c.writeAs(wire.V2, customBuckets("h", 1))
+		c.drained(t, "lts")
+		expect.Equal(t, "h_sum", fmt.Sprint(got["h_sum"]), "[9@1]")
+	})
+}

@@ -11,12 +11,13 @@ import (
 const recallEntries = 1024
 
 // RecallClassicForms reads the batches just before a group's first custom buckets again, and records their classic
-// series as accepted. It does so once for each group whose first custom buckets r has, and reports whether it has found
-// any such series. The lane must itself have planned all batches after the index ownAfter.
+// series as accepted, except the refused ones. It does so once for each group whose first custom buckets r has, and
+// reports whether it has found any such series. The lane must itself have planned all batches after the index ownAfter.
 //
 // A batch that is still waiting may be recorded too. That loses nothing, because a form is never a copy of itself.
 func (f *Filter) RecallClassicForms(
 	ctx context.Context, r *Request, log backlog.Log, lane backlog.Lane, ownAfter uint64,
+	isRefused func(tenant string, s Series) bool,
 ) (hasFound bool) {
 	for _, p := range r.Pieces {
 		if !p.classic.isConverted {
@@ -35,9 +36,13 @@ func (f *Filter) RecallClassicForms(
 			if b.Kind != backlog.Accepted || b.Group != p.Account.Group {
 				continue
 			}
-			if c := d.Contents(b); len(c.Series) > 0 {
-				for i := range c.body.Series {
-					receipt.add(empty, c.body, i, false)
+			c := d.Contents(b)
+			for _, s := range c.Series {
+				if isRefused(b.Group.Tenant, s) {
+					continue
+				}
+				for _, i := range s.records {
+					receipt.add(empty, c.body, int(i), false)
 				}
 			}
 		}

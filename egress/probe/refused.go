@@ -207,6 +207,14 @@ func (r *Refused) Of(tenant string) (version int, isCrowded bool) {
 	return 0, false
 }
 
+// Has reports whether a tenant's series is known as refused.
+func (r *Refused) Has(tenant string, s payload.Series) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, isKnown := r.series[seriesKey{r.tenant(tenant), s.Hash}]
+	return isKnown
+}
+
 // Partition divides a request into one part for each verdict.Class, so that series that were refused before go in
 // separate requests, and the others can get a clear 2xx. All series of a churning job count as Suspect, and the new
 // series of a crowded job as Crowded. isDue reports for each class whether it is time to search its series again.

@@ -61,5 +61,5 @@ func (s *Sender) recallClassicForms(ctx context.Context, p *part, a client.Answe
 	if !isUnexplained || a.Partial || p.state.IsProbe || s.Finder.Lane.IsBehindLive() {
 		return false
 	}
-	return s.Filter.RecallClassicForms(ctx, p.request, s.Finder.Log, s.Finder.Lane, s.beganAfter)
+	return s.Filter.RecallClassicForms(ctx, p.request, s.Finder.Log, s.Finder.Lane, s.beganAfter, s.Refused.Has)
 }
