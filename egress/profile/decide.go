@@ -2,7 +2,8 @@
 // combines that with what the configuration declares. Decide is pure. Other packages act on its result, and do not ask
 // which program the storage is.
 //
-// To support a quirk of a program, record its evidence in Shown, and derive a field of Allowed from that.
+// To support a quirk of a program, add its evidence to Shown, and derive a field of Allowed from that. Package client
+// sets the evidence with Profile.Record, and payload or send acts on the field.
 package profile
 
 import (
@@ -70,8 +71,8 @@ type Shown struct {
 	IsIdentified    bool
 	Product         Product
 	StreamDedupFlag string
-	IsHighlander    Fact
-	RefusesV2       bool
+	IsHighlander    Fact // whether the destination's own response came from a highlander
+	RefusesV2       bool // it has refused remote write 2.0, and has not confirmed a request in it since
 	// HasContradiction says that ContradictsWindow is true for some tenant.
 	HasContradiction bool
 

@@ -152,6 +152,12 @@ func (p *Profile) record(change func()) {
 	p.shown.HasContradiction = len(p.contradictions) > 0
 }
 
+// Record stores evidence that holds until other evidence replaces it, or the leadership ends. change must only set
+// fields that are not about one tenant.
+func (p *Profile) Record(change func(*Shown)) {
+	p.record(func() { change(&p.shown) })
+}
+
 // RecordProduct records the answer to AskProduct. With a flag the question returns sooner, so that its problem clears
 // soon after the flag is removed.
 func (p *Profile) RecordProduct(product Product, streamDedupFlag string) {
@@ -178,11 +184,6 @@ func (p *Profile) RecordHeader(namesHost bool) {
 	p.record(func() { p.shown.NamesHost = Known(namesHost) })
 }
 
-// RecordHandshake records a 2xx for the handshake.
-func (p *Profile) RecordHandshake(isReturned bool) {
-	p.record(func() { p.shown.ShakesHands = Known(isReturned) })
-}
-
 // RecordDeliveredWithoutHandshake records that a request was delivered right after the handshake had failed. A gateway
 // that fails only the handshake would otherwise get one before each request.
 func (p *Profile) RecordDeliveredWithoutHandshake() {
@@ -192,16 +193,6 @@ func (p *Profile) RecordDeliveredWithoutHandshake() {
 			p.shown.ShakesHands = No
 		}
 	})
-}
-
-// RecordHighlander records whether the destination's own response came from a highlander.
-func (p *Profile) RecordHighlander(isHighlander bool) {
-	p.record(func() { p.shown.IsHighlander = Known(isHighlander) })
-}
-
-// RecordV2 records that the storage has refused remote write 2.0, or has confirmed a request in it.
-func (p *Profile) RecordV2(isRefused bool) {
-	p.record(func() { p.shown.RefusesV2 = isRefused })
 }
 
 // RecordRepeat records whether the storage has accepted a tenant's sample a second time, at an age. Unknown means that
