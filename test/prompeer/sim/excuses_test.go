@@ -716,15 +716,20 @@ func (o *outcome) excuseForUnendedForm(d delivery) excuse {
 	})
 	hasBeenNative := slices.ContainsFunc(d.places, func(to place) bool {
 		native := o.accounts.stored[address{to, d.series.key}]
-		return isOpenAt(native, d.logged.time) && (mixesProtocols || len(o.switchovers[d.group.id]) > 1)
+		return isOpenAt(native, d.logged.time) && (mixesProtocols && d.group.getsFills() || len(o.switchovers[d.group.id]) > 1)
 	})
 	isChanged := d.id != 0 && o.versions[d.last].began > converted
 	return excuseIf(converted > 0 && (hasNewLeader || hasBeenNative || isChanged), unendedForm)
 }
 
 // isPassedByOtherForm reports whether the log has a newer sample of a histogram's other form before a sample, so that a
-// series gets the two out of order. That does not hold for a converted sample that the classic series already has.
+// series gets the two out of order. That does not hold for a converted sample that the classic series already has. It
+// needs a fill or a switchover, and a storage without a window.
 func (o *outcome) isPassedByOtherForm(d delivery) bool {
+	mixesSources := len(d.group.servers) > 1 && d.group.getsFills() || len(o.switchovers[d.group.id]) > 1
+	if !mixesSources || !slices.ContainsFunc(d.places, func(to place) bool { return o.remoteAt(to).Window == 0 }) {
+		return false
+	}
 	hasEarlier := func(key string, matches func(ms int64) bool) bool {
 		return slices.ContainsFunc(o.logged[key], func(p loggedPoint) bool { return p.index < d.logged.index && matches(p.time) })
 	}
