@@ -60,12 +60,12 @@ func TestVictoriaMetricsGetsMetadataAgainAfterItsRestart(t *testing.T) {
 			return n
 		}
 		metadataOf(2)
-		expect.Equal(t, "entries while it runs", metadataOf(4), 0)
+		expect.Equal(t, "entries while it runs, which are the separate ones", metadataOf(4), 4)
 		s.program(func(*write) answer { return answer{cut: true} })
 		metadataOf(1)
 		s.program(up)
-		expect.Equal(t, "it gets entries after the restart", metadataOf(2) >= 2, true)
-		expect.Equal(t, "later entries", metadataOf(4), 0)
+		expect.Equal(t, "it gets entries after the restart", metadataOf(2) > 3, true)
+		expect.Equal(t, "later entries", metadataOf(4), 4)
 		expect.Equal(t, "outcome", outcome(c.drained(t, "lts")), "delivered 13, dead letters 0, dropped map[]")
 	})
 }

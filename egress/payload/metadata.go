@@ -27,9 +27,10 @@ const (
 func (f *Filter) ResendMetadata() { f.resends.Add(1) }
 
 // hasNeedlessMetadata reports whether a remote write 1.0 batch has metadata that the storage may remember. vmagent
-// repeats it for every scrape, beside the samples or in requests of its own.
+// repeats it beside the samples of every scrape. Prometheus sends it separately and only once a minute, which is kept,
+// so that a storage that has restarted soon has it again.
 func (f *Filter) hasNeedlessMetadata(b *backlog.Batch) bool {
-	return b.Protocol == wire.V1 && b.Counts.Metadata > 0 && f.Allowed().RemembersMetadata
+	return b.Protocol == wire.V1 && b.Counts.Metadata > 0 && b.Counts.Samples() > 0 && f.Allowed().RemembersMetadata
 }
 
 // sentMetadata removes repeated metadata from bodies converted from remote write 2.0, where every series carries its
