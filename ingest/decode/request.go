@@ -128,7 +128,7 @@ type Scan struct {
 	decoded Buffer // not from NewBuffer, whose buffers would all grow to the size of decoded bodies
 	isLarge bool   // true if Budget.large counts this scan
 	hashes  []uint64
-	turn    *turn // nil unless DecodeInTurn has made the scan
+	endTurn func() // nil unless DecodeInTurn has made the scan
 }
 
 var scans = sync.Pool{New: func() any {
@@ -218,9 +218,9 @@ const scanPooledMax = 8 << 20
 // release returns the scan's memory to the budget, and the scan to the pool. A very large scan is left to the garbage
 // collector, because pooled memory is not charged to the budget.
 func (s *Scan) release() {
-	if s.turn != nil {
-		s.decoded.budget.turns.end(s.turn)
-		s.turn = nil
+	if s.endTurn != nil {
+		s.endTurn()
+		s.endTurn = nil
 	}
 	s.decoded.budget.used.Add(-s.decoded.charged)
 	if s.decoded.charged > scanPooledMax {

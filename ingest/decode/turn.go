@@ -21,8 +21,9 @@ const (
 	turnWeightMax = turnBytesMax / 16
 	// turnLength ends the turn of a request that waits for a slow disk or another source, whose own requests need turns.
 	turnLength = 500 * time.Millisecond
-	// extendedTurnLength replaces turnLength on a busy node. See turns.mayExtend.
-	extendedTurnLength = 2 * time.Second
+	// longTurnLength slows the decoding of a burst from many senders, which a busy node could only keep in memory. A
+	// sender has one such turn at a time, because its shards may all be waiting, and would keep other senders out.
+	longTurnLength = 2 * turnLength
 )
 
 // DecodeInTurn is Decode for a request that has just arrived. The turn ends with Release.
@@ -36,14 +37,14 @@ func (r *Request) DecodeInTurn(ctx context.Context) error {
 		return ErrOverloaded
 	}
 	defer func() {
-		if r.Scan == nil || r.Scan.turn == nil { // after an error or a panic
+		if r.Scan == nil || r.Scan.endTurn == nil { // after an error or a panic
 			turns.room.Release(weight)
 		}
 	}()
 	if err := r.Decode(); err != nil {
 		return err
 	}
-	r.Scan.turn = turns.begin(r.sender(), weight)
+	r.Scan.endTurn = turns.begin(r.sender(), weight)
 	return nil
 }
 
@@ -66,67 +67,34 @@ func (r *Request) sender() sender {
 type turns struct {
 	room *semaphore.Weighted
 
-	mu        sync.Mutex      // also guards each turn
-	lastEnded time.Time       // when a request last ended a turn that had not expired
-	extended  map[sender]bool // who has an extended turn
-}
-
-type turn struct {
-	sender             sender
-	weight             int64
-	expiry             *time.Timer
-	isExtended, isOver bool
+	mu      sync.Mutex
+	hasLong map[sender]bool // who has a turn of longTurnLength
 }
 
 func newTurns() *turns {
-	return &turns{room: semaphore.NewWeighted(turnBytesMax), extended: map[sender]bool{}}
+	return &turns{room: semaphore.NewWeighted(turnBytesMax), hasLong: map[sender]bool{}}
 }
 
-// begin starts the time of a turn, whose weight the caller has acquired.
-func (ts *turns) begin(from sender, weight int64) *turn {
+// begin starts the time of a turn, whose weight the caller has acquired. end may be called after the turn has expired.
+func (ts *turns) begin(from sender, weight int64) (end func()) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	t := &turn{sender: from, weight: weight}
-	t.expiry = time.AfterFunc(turnLength, func() { ts.extendOrExpire(t) })
-	return t
-}
-
-// end is called when a request no longer needs its turn, which may have expired.
-func (ts *turns) end(t *turn) {
-	ts.mu.Lock()
-	defer ts.mu.Unlock()
-	if !t.isOver {
-		ts.lastEnded = time.Now()
-		ts.release(t)
+	length, isLong := turnLength, !ts.hasLong[from]
+	if isLong {
+		length, ts.hasLong[from] = longTurnLength, true
 	}
-}
-
-func (ts *turns) extendOrExpire(t *turn) {
-	ts.mu.Lock()
-	defer ts.mu.Unlock()
-	switch {
-	case t.isOver:
-	case ts.mayExtend(t.sender):
-		t.isExtended = true
-		ts.extended[t.sender] = true
-		t.expiry.Reset(extendedTurnLength - turnLength)
-	default:
-		ts.release(t)
+	release := func() {
+		if isLong {
+			ts.mu.Lock()
+			defer ts.mu.Unlock()
+			delete(ts.hasLong, from)
+		}
+		ts.room.Release(weight)
 	}
-}
-
-// mayExtend reports whether a turn that has used its time gets more. While other turns end, the node is merely busy,
-// and decoding more requests would only take memory. A sender gets one extension at a time, because its shards may be
-// waiting for each other, and would then keep all other senders out. So no turn is extended twice either.
-func (ts *turns) mayExtend(from sender) bool {
-	return !ts.extended[from] && time.Since(ts.lastEnded) < extendedTurnLength
-}
-
-func (ts *turns) release(t *turn) {
-	t.isOver = true
-	t.expiry.Stop()
-	if t.isExtended {
-		delete(ts.extended, t.sender)
+	expiry := time.AfterFunc(length, release)
+	return func() {
+		if expiry.Stop() {
+			release()
+		}
 	}
-	ts.room.Release(t.weight)
 }

@@ -80,11 +80,31 @@ func (b burst) takeAllTurns() time.Duration {
 	return time.Since(began)
 }
 
-func TestBusyNodeKeepsBurstCompressedUntilNoRequestEnds(t *testing.T) {
+func TestBurstOfManySendersStaysCompressedWhileNoRequestEnds(t *testing.T) {
 	runBurst(t, func(b burst) {
 		expect.Equal(b, "the wait while there is room", b.takeAllTurns(), 0)
-		expect.Equal(b, "the wait on a busy node", b.takeAllTurns(), extendedTurnLength)
-		expect.Equal(b, "the wait on a stalled node", b.takeAllTurns(), turnLength)
+		for range 3 {
+			expect.Equal(b, "the wait for the next turns", b.takeAllTurns(), 2*turnLength)
+		}
+	})
+}
+
+func TestManySendersGetTheirTurnsInTimeWhenCommitsAreSlow(t *testing.T) {
+	runBurst(t, func(b burst) {
+		const rounds, commitTime = 5, 1900 * time.Millisecond
+		var sending sync.WaitGroup
+		began := time.Now()
+		for i := range rounds * turnsAtOnce {
+			rq := b.decodeFrom(fmt.Sprint(i))
+			sending.Go(func() {
+				time.Sleep(commitTime)
+				rq.Release()
+			})
+		}
+		if wait, most := time.Since(began), (rounds-1)*time.Second; wait > most {
+			b.Errorf("the last sender has waited for %v, want at most %v", wait, most)
+		}
+		sending.Wait()
 	})
 }
 
