@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/highlander-io/highlander/cluster/transport"
+	"github.com/highlander-io/highlander/internal/periodic"
 )
 
 const (
@@ -63,7 +64,7 @@ func (b *bootstrap) run(ctx context.Context) error {
 			logged, loggedAt = reason, time.Now()
 			b.node.logger.Info("this node does not belong to a cluster yet, and keeps trying", "reason", reason)
 		}
-		if !sleep(ctx, bootstrapInterval) {
+		if periodic.Sleep(ctx, bootstrapInterval) != nil {
 			return nil
 		}
 	}

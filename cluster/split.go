@@ -2,13 +2,15 @@ package cluster
 
 import (
 	"slices"
+
+	"github.com/highlander-io/highlander/internal/periodic"
 )
 
 // watchForSplit looks for nodes that should belong to this cluster, and follow another leader. That happens if lost nodes come back after
 // Recover, or if nodes have started alone before they got cluster.join. Only an operator can decide which cluster stays.
 func (l *Leadership) watchForSplit() {
 	n := l.instance.node
-	for sleep(l.ctx, 5*n.opts.seams.pollInterval) {
+	for periodic.Sleep(l.ctx, 5*n.opts.seams.pollInterval) == nil {
 		var names []string
 		answers := askForReports(l.ctx, n.port.Dialer, addressesOfMissing(n.opts.ReloadedJoin(), n.Nodes()))
 		n.recordContacts(answers)

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/egress/backlog"
-	"github.com/highlander-io/highlander/egress/flow"
 	"github.com/highlander-io/highlander/egress/payload"
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/internal/periodic"
 )
 
 const (
@@ -251,7 +251,7 @@ func (l *Lanes) AwaitLaggingLanes(ctx context.Context, next Advance) error {
 				break
 			}
 			l.startWaitTimers(isolated)
-			if err := flow.Sleep(ctx, leadCheck); err != nil {
+			if err := periodic.Sleep(ctx, leadCheck); err != nil {
 				return err
 			}
 		}

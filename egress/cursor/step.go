@@ -32,6 +32,7 @@ import (
 	"github.com/highlander-io/highlander/egress/payload"
 	"github.com/highlander-io/highlander/egress/random"
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/internal/periodic"
 )
 
 // Step is a part of the log that the cursor passes as a unit: one batch or one regrouped range, plus the adjacent
@@ -149,7 +150,7 @@ func (r Raft) Commit(ctx context.Context, command any) error {
 		if err == nil || r.Node.Lease() != nil {
 			return err
 		}
-		if interrupted := flow.Sleep(ctx, pauses.Backoff(failures)); interrupted != nil {
+		if interrupted := periodic.Sleep(ctx, pauses.Backoff(failures)); interrupted != nil {
 			return err
 		}
 	}

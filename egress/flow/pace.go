@@ -1,7 +1,6 @@
 package flow
 
 import (
-	"context"
 	"math"
 	"slices"
 	"sync"
@@ -461,14 +460,4 @@ func (l Limits) Backoff(failures int) time.Duration {
 	}
 	d = min(d, l.MaxBackoff)
 	return d - time.Duration(l.Jitter.Int64N(int64(d)/10+1))
-}
-
-// Sleep waits for d. It returns early, with the cause, if ctx is done.
-func Sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }

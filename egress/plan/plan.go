@@ -27,6 +27,7 @@ import (
 	"github.com/highlander-io/highlander/egress/payload"
 	"github.com/highlander-io/highlander/egress/probe"
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/internal/periodic"
 )
 
 const (
@@ -200,7 +201,7 @@ func (p *planner) isEarly(bytes int) bool {
 // ranges are never in memory together.
 func (p *planner) fillUntilNeeded(ctx context.Context, next *stretch) error {
 	for p.isEarly(int(p.unfinished.Load())) {
-		if err := flow.Sleep(ctx, checkInterval); err != nil {
+		if err := periodic.Sleep(ctx, checkInterval); err != nil {
 			return err
 		}
 		if err := p.fillStretch(ctx, next); err != nil {

@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/highlander-io/highlander/egress/client"
-	"github.com/highlander-io/highlander/egress/flow"
 	"github.com/highlander-io/highlander/egress/payload"
 	"github.com/highlander-io/highlander/egress/verdict"
 	"github.com/highlander-io/highlander/fsm"
@@ -21,7 +20,7 @@ import (
 // concurrently with the backlog, and does not move the cursor, which has already passed their batches.
 func (s *Sender) RetryDeadLetters(ctx context.Context) error {
 	const checkInterval = 250 * time.Millisecond
-	for pause, failures, marked := checkInterval, 0, 0; flow.Sleep(ctx, pause) == nil; {
+	for pause, failures, marked := checkInterval, 0, 0; periodic.Sleep(ctx, pause) == nil; {
 		pause = periodic.Until(checkInterval)
 		letters := slices.DeleteFunc(s.Raft.State.DeadLettersToRetry(s.Finder.Lane.Destination), func(l fsm.DeadLetter) bool {
 			return !s.Raft.Handles(s.Finder.Lane, l.Group)

@@ -20,6 +20,7 @@ import (
 	"github.com/highlander-io/highlander/egress/probe"
 	"github.com/highlander-io/highlander/egress/verdict"
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/internal/periodic"
 )
 
 const (
@@ -138,7 +139,7 @@ func (s *Sender) compareWithOthers(ctx context.Context, p *part, a client.Answer
 			isOverdue := time.Since(p.failingFrom) >= cursor.Patience
 			refused, err = s.tryNeighbour(ctx, q, isOverdue)
 		case a.RetryAfter > 0 && pause > 0:
-			err = flow.Sleep(ctx, min(pause, compareEvery))
+			err = periodic.Sleep(ctx, min(pause, compareEvery))
 			q.OfOtherTenant, mayProbe = true, round%probeEvery == 0 && s.Finder.HasOtherTenants(id.Tenant)
 		default:
 			return verdict.Alike, o, nil
@@ -262,7 +263,7 @@ func (s *Sender) awaitProof(ctx context.Context, p *part, in *payload.Inspection
 	s.Health.RecordFailure(p.request, state, "refuses all samples of a request: "+a.String(), true)
 	s.Client.Close()
 	if isMore || !s.Finder.Lane.IsCommon() {
-		return flow.Sleep(ctx, s.Limits.Backoff(s.rounds))
+		return periodic.Sleep(ctx, s.Limits.Backoff(s.rounds))
 	}
 	return s.awaitSamples(ctx, accepted, s.Limits.Backoff(s.rounds))
 }

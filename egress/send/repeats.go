@@ -9,12 +9,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/highlander-io/highlander/egress/client"
-	"github.com/highlander-io/highlander/egress/flow"
 	"github.com/highlander-io/highlander/egress/payload"
 	"github.com/highlander-io/highlander/egress/probe"
 	"github.com/highlander-io/highlander/egress/profile"
 	"github.com/highlander-io/highlander/egress/verdict"
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/internal/periodic"
 )
 
 // makeRepeatable returns the part whole if it is safe to retry, and otherwise divided into smaller requests. A request
@@ -133,7 +133,7 @@ func (s *Sender) repeatIfDue(ctx context.Context, delivered *part, a client.Answ
 			return nil
 		}
 		if err == nil {
-			err = flow.Sleep(ctx, s.Limits.Backoff(2*n))
+			err = periodic.Sleep(ctx, s.Limits.Backoff(2*n))
 		}
 	}
 	if ctx.Err() != nil { // the request is delivered all the same
@@ -157,7 +157,7 @@ func (s *Sender) StartWindowTest(ctx context.Context, need probe.Need) (l *probe
 	if err != nil || isAccepted {
 		return l, "", err
 	}
-	return nil, probe.NotConfirmed, flow.Sleep(ctx, checkAgainAfter)
+	return nil, probe.NotConfirmed, periodic.Sleep(ctx, checkAgainAfter)
 }
 
 // FinishWindowTest alternates steps and repeats, and reports whether they have confirmed the window that the jump
@@ -179,7 +179,7 @@ func (s *Sender) FinishWindowTest(ctx context.Context, l *probe.WindowTest) bool
 // really has the configured window. None is sent while the lane is not being accepted, or to a storage that
 // accepts every sample.
 func (s *Sender) WatchClaim(ctx context.Context) error {
-	for flow.Sleep(ctx, time.Second) == nil {
+	for periodic.Sleep(ctx, time.Second) == nil {
 		if !s.Health.IsAccepting() || !s.Client.Profile().Allowed().MayTestWindow {
 			continue
 		}

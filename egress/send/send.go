@@ -37,6 +37,7 @@ import (
 	"github.com/highlander-io/highlander/egress/profile"
 	"github.com/highlander-io/highlander/egress/verdict"
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/internal/periodic"
 )
 
 // The budget for searches, which divide a refused request to find the refused series. Each planned request gets
@@ -351,7 +352,7 @@ func (s *Sender) pause(ctx context.Context, p *part, inRow int, failed time.Time
 	if len(p.request.Pieces) == 0 || p.state.Failures <= inRow {
 		return nil
 	}
-	return flow.Sleep(ctx, time.Until(failed.Add(s.Limits.Backoff(p.state.Failures))))
+	return periodic.Sleep(ctx, time.Until(failed.Add(s.Limits.Backoff(p.state.Failures))))
 }
 
 // reshape carries out the verdicts that change or divide a request, and returns the requests to send instead. It

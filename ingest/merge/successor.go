@@ -12,6 +12,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/fill"
 	"github.com/highlander-io/highlander/ingest/logscan"
 	"github.com/highlander-io/highlander/ingest/standby"
+	"github.com/highlander-io/highlander/internal/periodic"
 )
 
 // Cutoffs assume that the former source has delivered the new source's earlier samples, which is true only for a
@@ -44,7 +45,7 @@ func (m *Merger) compareSuccessor(ctx context.Context, s *switchover) bool {
 		if !isClosed(s.awaitsRound) {
 			close(s.awaitsRound)
 		}
-		if !sleep(ctx, upkeepInterval) || isClosed(s.replaced) {
+		if periodic.Sleep(ctx, upkeepInterval) != nil || isClosed(s.replaced) {
 			return false
 		}
 	}

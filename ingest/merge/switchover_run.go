@@ -11,6 +11,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/fill"
 	"github.com/highlander-io/highlander/ingest/logscan"
 	"github.com/highlander-io/highlander/ingest/rebuild"
+	"github.com/highlander-io/highlander/internal/periodic"
 )
 
 const (
@@ -59,7 +60,7 @@ func (m *Merger) buildCutoffs(ctx context.Context, s *switchover) bool {
 		if isFirst && ctx.Err() == nil {
 			m.deps.Logger.Error("cannot find the newest sample of each series for a switchover; highlander tries again", "err", err)
 		}
-		if !sleep(ctx, retryPause) {
+		if periodic.Sleep(ctx, retryPause) != nil {
 			break
 		}
 	}
@@ -161,7 +162,7 @@ func (m *Merger) backfillSource(ctx context.Context, s *switchover) bool {
 				"tenant", s.source.Group.Tenant, "group", s.source.Group.Name, "source", s.source.Name, "err", err)
 			warned = true
 		}
-		if !sleep(ctx, pause) {
+		if periodic.Sleep(ctx, pause) != nil {
 			return false
 		}
 		pause = min(2*pause, backfillPauseMax)
@@ -198,7 +199,7 @@ func (m *Merger) endCutoffs(ctx context.Context, s *switchover) {
 		switch open, _ := m.deps.State.OpenSwitchover(s.source.Group); {
 		case open.Index != s.state.Index:
 			if s.isOfUnrelated() {
-				sleep(ctx, s.margin) // see hasBackfilled
+				_ = periodic.Sleep(ctx, s.margin) // see hasBackfilled
 			}
 			m.switchovers.remove(s)
 			return

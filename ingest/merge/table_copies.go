@@ -53,7 +53,7 @@ func (u *upkeep) releaseCopies(ctx context.Context) (again bool) {
 	}
 	// A request in flight may have the replacement of a sample, and may still fail. The lock keeps new requests out.
 	for g.unconfirmed.Load() > 0 {
-		if !sleep(ctx, confirmStep) {
+		if periodic.Sleep(ctx, confirmStep) != nil {
 			return false
 		}
 	}
@@ -115,7 +115,7 @@ func (f *tables) abandonHold(ctx context.Context, id fsm.GroupID) {
 // runHoldWatch calls watchHolds at every tick of the upkeep, until ctx is done.
 func (f *tables) runHoldWatch(ctx context.Context) {
 	var holds map[fsm.GroupID]stuckHold
-	for sleep(ctx, periodic.Until(upkeepInterval)) {
+	for periodic.Sleep(ctx, periodic.Until(upkeepInterval)) == nil {
 		holds = f.watchHolds(ctx, holds)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/highlander-io/highlander/ingest/decode"
 	"github.com/highlander-io/highlander/ingest/fill"
 	"github.com/highlander-io/highlander/ingest/standby"
+	"github.com/highlander-io/highlander/internal/periodic"
 	"github.com/highlander-io/highlander/internal/wire"
 )
 
@@ -185,7 +186,7 @@ func (m *Merger) propose(ctx context.Context, w *write) error {
 // await waits until the request may try again: until its table is built, or for the length of the pause.
 func (o *obstacle) await(ctx context.Context) error {
 	if o.built == nil {
-		if !sleep(ctx, o.pause) {
+		if periodic.Sleep(ctx, o.pause) != nil {
 			return commit.ErrLate
 		}
 		return nil

@@ -94,3 +94,13 @@ func Until(interval time.Duration) time.Duration {
 // After returns a channel that gets a value at the next beat of interval. A loop that must not miss a beat while it is
 // busy calls After before it begins its work, and keeps the channel until it has received from it.
 func After(interval time.Duration) <-chan time.Time { return time.After(Until(interval)) }
+
+// Sleep waits for d. It returns early, with the cause, if ctx is done.
+func Sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
