@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/highlander-io/highlander/test/expect"
 )
 
@@ -65,16 +67,20 @@ func TestShortOutageOfSeveralGroupsIsRegrouped(t *testing.T) {
 	for name, tt := range map[string]struct {
 		groups int
 		outage answer
+		limit  float64
 	}{
-		"four, errors": {4, answer{status: 503}}, "nine, errors": {9, answer{status: 503}},
-		"four, no response": {4, answer{hang: true}},
+		"four, errors": {4, answer{status: 503}, 2.5}, "nine, errors": {9, answer{status: 503}, 2.5},
+		"four, no response": {4, answer{hang: true}, 2.5},
+		// The groups' requests time out far apart, and a recovered group does not wait for the others. So at worst
+		// nothing is regrouped, and only a probe is sent twice.
+		"nine, no response": {9, answer{hang: true}, 8.01},
 	} {
 		run(t, name, func(t *testing.T) {
 			p := newPairs(t, 10_800/tt.groups, names("g", tt.groups)...)
 			p.lead(p.egress(withDefaults()))
 			p.scrape(2)
 			p.outage(8, tt.outage)
-			if got := p.catchUp(t); got > 2.5 {
+			if got := p.catchUp(t); got > tt.limit {
 				t.Errorf("the labels of 8 scrapes were sent %.1f times", got)
 			}
 		})
@@ -131,6 +137,24 @@ func TestHangingGroupHoldsNoOtherAfterAShortOutage(t *testing.T) {
 		p.scrape(4)
 		time.Sleep(15 * time.Second)
 		p.storage.check(t, 2*p.series+p.written["a"]+p.written["b"])
+	})
+}
+
+// The groups write 2.4 batches per second, so they keep up only in shared requests.
+func TestFewGroupsKeepUpAtARequestLimit(t *testing.T) {
+	run(t, "", func(t *testing.T) {
+		p := newPairs(t, 90, names("g", 12)...)
+		limit := rate.NewLimiter(1, 3)
+		p.storage.program(func(*write) answer {
+			if !limit.Allow() {
+				return answer{status: 429}
+			}
+			return ok
+		})
+		p.lead(p.egress(withDefaults()))
+		p.scrape(8)
+		time.Sleep(15 * time.Second)
+		p.storage.check(t, 8*p.series*len(p.groups))
 	})
 }
 

@@ -148,6 +148,13 @@ func (s situation) isStuck() bool {
 	return s.unfinished > 0 && (s.isFailing || s.sinceProgress > stallMin)
 }
 
+// keepsGroupsApart reports whether each group needs its own requests, because any of them may be the one that hangs.
+// That does not hold at a rate limit, which lets a request through now and then, and would be hit more often.
+func (s situation) keepsGroupsApart() bool {
+	isSuspect := s.hasGroupInDoubt || s.hasFewGroups && s.isStalled()
+	return isSuspect && s.sinceProgress > stallMin && !s.isTenantRefused
+}
+
 func decideRegrouping(s situation) mode {
 	switch {
 	case s.isResumed:

@@ -415,8 +415,7 @@ func (p *planner) startStretch(ctx context.Context, next *stretch) error {
 		return err
 	}
 	plan := p.order.begin(p.Pace.Limit())
-	s := next.situation
-	plan.keepsGroupsApart = s.hasGroupInDoubt || s.hasFewGroups && s.isStalled()
+	plan.keepsGroupsApart = next.situation.keepsGroupsApart()
 	if next.regrouped != nil {
 		if err := p.placeRegrouped(ctx, next, plan); err != nil {
 			return err
