@@ -252,8 +252,8 @@ func (p *planner) readStretch(ctx context.Context, next *stretch) error {
 		case <-p.ended:
 		case <-lingered:
 			hasLingered = true
-		case <-overdue:
-			return nil
+		case <-overdue: // the deadline may have passed in an outage, during which more batches have come
+			return p.fillStretch(ctx, next)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
