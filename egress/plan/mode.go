@@ -8,6 +8,8 @@ const (
 	longEntries, longAge = 64, time.Second
 	// A batch that has waited for outageAge follows an outage, so that its series have further samples in the log.
 	outageAge = 15 * time.Second
+	// With newest_first, the backlog of a longer outage is overtaken, so it need not stay in the log to be regrouped.
+	shortOutageMax = 5 * time.Minute
 	// Delivery has stalled if no task has ended for stallMin, and for stallFactor times the slowest recent request.
 	stallMin, stallFactor = 2 * time.Second, 2
 	// From this average size on, sending each batch in its own request is cheaper than decoding and joining them.
@@ -96,6 +98,8 @@ func decide(s situation) (m mode) {
 func decideWaiting(s situation) mode {
 	switch {
 	case s.isLongBacklog():
+	case s.isNewestFirst && s.unfinished > 0 && s.sinceProgress > shortOutageMax:
+		return mode{action: readLive, reason: "a jump must not wait for the end of a regrouped range"}
 	case !s.hasFewGroups, s.isTenantRefused, s.hasIdleGroup && s.isStuck():
 		return mode{action: readLive, reason: "only requests show which groups are accepted"}
 	case s.isStalled() && !s.isFailing && !s.isBacklog:
