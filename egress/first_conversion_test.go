@@ -18,7 +18,7 @@ func TestFirstCustomBucketsAreBehindTheirClassicForm(t *testing.T) {
 	} {
 		run(t, name, func(t *testing.T) {
 			got, inOrder := contents{}, inOrderByBucket()
-			c, _ := newRig(t, func(w *write) answer {
+			c, s := newRig(t, func(w *write) answer {
 				if inOrder(w).status != ok.status {
 					return outOfOrder
 				}
@@ -33,6 +33,8 @@ func TestFirstCustomBucketsAreBehindTheirClassicForm(t *testing.T) {
 				c.writeAs(wire.V2, customBuckets("h", at))
 				time.Sleep(time.Second)
 			}
+			s.mu.Lock()
+			defer s.mu.Unlock()
 			expect.Equal(t, "samples", got.String(), "h_bucket +Inf[1@1 1@2 1@3] h_count[1@1 1@2 1@3] h_sum[9@1 9@2 9@3]")
 		})
 	}
