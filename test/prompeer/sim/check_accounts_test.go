@@ -90,7 +90,7 @@ func (o *outcome) checkArrived(id int) {
 					refused[d.name] = append(refused[d.name], d)
 				case endsCustomBuckets:
 					o.blameDelivery(d, o.excuseForUnendedForm(d), kindUnendedForm, "%s: %s at %v", d.name, key, momentOf(p.time))
-				case s.form != 0 && o.isPassedByOtherForm(d) && !o.isFilledInOtherForm(d):
+				case s.form != 0 && o.isPassedByOtherForm(d) && !o.isFilledInOtherForm(d) && o.hasInterval(d, partKeys):
 					o.excused[passedForm]++
 					refused[d.name] = append(refused[d.name], d)
 				default:
@@ -126,6 +126,21 @@ func (o *outcome) hasArrived(d delivery, partKeys []string) bool {
 		return isConverted && has(d.series.key, d.logged.point)
 	}
 	return isConverted || !d.mustConvert && has(d.series.key, d.logged.point)
+}
+
+// hasInterval reports whether one of the sample's places has another scrape from less than an interval before or after
+// it, in each of its series. partKeys are the classic series of custom buckets.
+func (o *outcome) hasInterval(d delivery, partKeys []string) bool {
+	if len(partKeys) == 0 {
+		partKeys = []string{d.series.key}
+	}
+	isNear := func(p point) bool {
+		return max(p.time-d.logged.time, d.logged.time-p.time) < d.series.target.interval.Milliseconds()
+	}
+	return slices.ContainsFunc(d.places, func(at place) bool {
+		lacks := func(key string) bool { return !slices.ContainsFunc(o.accounts.stored[address{at, key}], isNear) }
+		return !slices.ContainsFunc(partKeys, lacks)
+	})
 }
 
 // isStoredUnconverted reports whether one of the sample's places has it under its own name, so that it was not refused.
