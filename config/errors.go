@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -81,11 +82,17 @@ func joinErrors(errs []*Error) error {
 	return errors.Join(list...)
 }
 
+// These match the keys whose value is a path, and those whose value is a secret.
+var (
+	pathKey   = regexp.MustCompile(`(?i)(file|path)$`)
+	secretKey = regexp.MustCompile(`(secret|password|key)$`)
+)
+
 // suggestName returns the valid name that is most similar to a wrong one, as a part of an error text. If none is similar, it lists all
 // valid names.
 func suggestName(wrong string, valid []string) string {
 	name, ok := Nearest(wrong, valid)
-	if ok && strings.HasSuffix(wrong, "_file") && !strings.Contains(name, "file") { // the path would become the secret
+	if ok && pathKey.MatchString(wrong) && secretKey.MatchString(name) { // the path would become the secret
 		return fmt.Sprintf("; %q cannot be read from a file", name)
 	}
 	if ok {
