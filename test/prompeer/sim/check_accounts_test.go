@@ -88,6 +88,8 @@ func (o *outcome) checkArrived(id int) {
 				case !d.isOwed || o.hasArrived(d, partKeys) || o.isStranded(d) || o.isListedAsMoved(d):
 				case o.mayBeRefused(d) && (!endsCustomBuckets || !o.isStoredUnconverted(d)):
 					refused[d.name] = append(refused[d.name], d)
+				case endsCustomBuckets && o.endsOnlyBuckets(d, partKeys):
+					o.excused[standIn]++
 				case endsCustomBuckets:
 					o.blameDelivery(d, o.excuseForUnendedForm(d), kindUnendedForm, "%s: %s at %v", d.name, key, momentOf(p.time))
 				case s.form != 0 && o.isPassedByOtherForm(d) && !o.isFilledInOtherForm(d) && o.hasInterval(d, partKeys):
@@ -128,14 +130,15 @@ func (o *outcome) hasArrived(d delivery, partKeys []string) bool {
 	return isConverted || !d.mustConvert && has(d.series.key, d.logged.point)
 }
 
-// hasInterval reports whether one of the sample's places has another scrape from less than an interval before or after
-// it, in each of its series. partKeys are the classic series of custom buckets.
+// hasInterval reports whether one of the sample's places has a value within half an interval of it, in each of its
+// series. partKeys are the classic series of custom buckets.
 func (o *outcome) hasInterval(d delivery, partKeys []string) bool {
 	if len(partKeys) == 0 {
 		partKeys = []string{d.series.key}
 	}
 	isNear := func(p point) bool {
-		return max(p.time-d.logged.time, d.logged.time-p.time) < d.series.target.interval.Milliseconds()
+		distance := max(p.time-d.logged.time, d.logged.time-p.time)
+		return !value.IsStaleNaN(p.value) && distance <= d.series.target.interval.Milliseconds()/2
 	}
 	return slices.ContainsFunc(d.places, func(at place) bool {
 		lacks := func(key string) bool { return !slices.ContainsFunc(o.accounts.stored[address{at, key}], isNear) }
@@ -157,16 +160,32 @@ func (o *outcome) isFilledInOtherForm(d delivery) bool {
 		return false
 	}
 	for _, s := range d.group.series {
-		if s.target != d.series.target || s.form != customForm {
-			continue
-		}
-		logged := o.logged[s.key]
-		next := slices.IndexFunc(logged, func(p loggedPoint) bool { return p.time >= d.logged.time })
-		if next > 0 && !value.IsStaleNaN(logged[next-1].value) && !value.IsStaleNaN(logged[next].value) {
+		if s.target == d.series.target && s.form == customForm && o.isContinuedInLog(s.key, d.logged.time) {
 			return true
 		}
 	}
 	return false
+}
+
+// endsOnlyBuckets reports whether a stale marker of custom buckets has ended all buckets, while fills of the classic
+// form continue _sum and _count. That happens while the servers label a target's buckets differently.
+func (o *outcome) endsOnlyBuckets(d delivery, partKeys []string) bool {
+	return slices.ContainsFunc(d.places, func(at place) bool {
+		for i, key := range partKeys {
+			isEnded := !isOpenAt(o.accounts.stored[address{at, key}], d.logged.time+1)
+			if !isEnded && (classicParts[i].le != "" || !o.isContinuedInLog(key, d.logged.time)) {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// isContinuedInLog reports whether the log has values of a series on both sides of a time, and no marker between them.
+func (o *outcome) isContinuedInLog(key string, ms int64) bool {
+	logged := o.logged[key]
+	next := slices.IndexFunc(logged, func(p loggedPoint) bool { return p.time >= ms })
+	return next > 0 && !value.IsStaleNaN(logged[next-1].value) && !value.IsStaleNaN(logged[next].value)
 }
 
 // isOpenAt reports whether the last sample of a series before a time is a value.
