@@ -131,7 +131,7 @@ func (t *Table) findConfigDifference(r *row, h *held, next *wire.Reading) reason
 	case next == nil && (r.has(isOnlyOfStandby) || g.isLeftOutAround(r, h.time, t.current)):
 		// The current source scrapes the target without this series, as when its relabelling drops the metric.
 		return seriesOnlyOfStandby
-	case r.has(isBucket|hasCustomBuckets) && sc.has(lacksBuckets): // one server writes le="1", and the other le="1.0"
+	case g.countsAsBucket(r) && sc.has(lacksBuckets): // one server writes le="1", and the other le="1.0"
 		return bucketsAreUnlike
 	}
 	return noReason
@@ -161,10 +161,14 @@ func (g *target) bucketsDiffer(at int64) bool {
 }
 
 // getsNoFillsAsBucket reports whether a series is a bucket of a target whose buckets the servers name differently:
-// Prometheus 2 writes le="1", and Prometheus 3 le="1.0". Custom buckets count too, because they may be the same
-// histogram in another form.
+// Prometheus 2 writes le="1", and Prometheus 3 le="1.0".
 func (g *target) getsNoFillsAsBucket(r *row, at int64) bool {
-	return r.has(isBucket|hasCustomBuckets) && g.bucketsDiffer(at)
+	return g.countsAsBucket(r) && g.bucketsDiffer(at)
+}
+
+// countsAsBucket reports whether a series is a classic bucket, or may be the other form of classic buckets in the log.
+func (g *target) countsAsBucket(r *row) bool {
+	return r.has(isBucket) || r.has(hasCustomBuckets) && g.hasLoggedBucket
 }
 
 // recordOnlyOfStandby records a sample of a series that the current source has been seen to leave out. If the series is

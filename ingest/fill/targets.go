@@ -43,6 +43,7 @@ type target struct {
 	looksFederated  bool  // two sources have had a scrape with the same time
 	hasOwnTimes     bool  // the exporter sets the timestamps of some series
 	hasCounter      bool  // some series is certainly a counter
+	hasLoggedBucket bool  // the log has a classic bucket of the target
 	isUsed          bool  // a series has belonged to it since Expire began
 	oldestHeld      int64 // time of the oldest held sample that Expire has found
 	held            heldOfTarget

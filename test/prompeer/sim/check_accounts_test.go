@@ -171,13 +171,13 @@ func (o *outcome) isFilledInOtherForm(d delivery) bool {
 // form continue _sum and _count. That happens while the servers label a target's buckets differently.
 func (o *outcome) endsOnlyBuckets(d delivery, partKeys []string) bool {
 	return slices.ContainsFunc(d.places, func(at place) bool {
+		isOpen := func(key string) bool { return isOpenAt(o.accounts.stored[address{at, key}], d.logged.time+1) }
 		for i, key := range partKeys {
-			isEnded := !isOpenAt(o.accounts.stored[address{at, key}], d.logged.time+1)
-			if !isEnded && (classicParts[i].le != "" || !o.isContinuedInLog(key, d.logged.time)) {
+			if isOpen(key) && (classicParts[i].le != "" || !o.isContinuedInLog(key, d.logged.time)) {
 				return false
 			}
 		}
-		return true
+		return slices.ContainsFunc(partKeys, isOpen) && !isOpen(d.series.key)
 	})
 }
 
