@@ -64,10 +64,13 @@ func (o *outage) start(s *harness.Stage) harness.Map {
 	o.own = startCluster(s, 1, down, func(c *harness.Cluster) { c.Set("storage", "max_bytes", "2GiB") }).Nodes[0]
 	o.release = startCluster(s, 1, down, asRelease(s, lastReleaseCommit)).Nodes[0]
 	_, write := harness.StartVMAgent(s, down.url())
-	o.agentMetrics = strings.TrimSuffix(write, "/api/v1/write") + "/metrics"
+	o.agentMetrics = metricsURL(write)
 	urls := []string{o.own.WriteURL(), o.release.WriteURL(), write}
 	return startRelay(s, fmt.Sprint("shards", o.shards), urls).queue(o.shards)
 }
+
+// metricsURL returns the URL of a program's own metrics, given the URL for its writes.
+func metricsURL(write string) string { return strings.TrimSuffix(write, "/api/v1/write") + "/metrics" }
 
 func (o *outage) read(s *harness.Stage) backlogs {
 	own, err := o.own.Destination("sink")

@@ -122,7 +122,7 @@ func measureFlakyLink(s *harness.Stage, o options) {
 				}
 			}
 		}
-		startSmallPair(s, func(replica int) (queues []harness.Map) {
+		startSmallPair(s, scrapeInterval, func(replica int) (queues []harness.Map) {
 			for pairs, urls := range urls[replica] {
 				queues = append(queues, queuesOfPairs(startRelay(s, fmt.Sprint("flaky-", pairs), urls), pairs)...)
 			}
@@ -159,11 +159,11 @@ func queuesOfPairs(to *relay, pairs int) (queues []harness.Map) {
 const smallPairSeries = 20_000
 
 // startSmallPair starts two real servers, of which the first becomes the current source, and lets them warm up.
-func startSmallPair(s *harness.Stage, queues func(replica int) []harness.Map) {
+func startSmallPair(s *harness.Stage, interval time.Duration, queues func(replica int) []harness.Map) {
 	targets := startExporters(s, smallPairSeries)
 	for replica := range 2 {
-		startServerWithInterval(s, replica, scrapeInterval, targets, queues(replica)...)
-		time.Sleep(2 * scrapeInterval)
+		startServerWithInterval(s, replica, interval, targets, queues(replica)...)
+		time.Sleep(2 * interval)
 	}
 }
 

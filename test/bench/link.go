@@ -238,7 +238,7 @@ func startLinkRun(s *harness.Stage, program string, row linkRow, o linkOptions) 
 		p, write := harness.StartVMAgent(s, url)
 		r.system = system{write: write, processes: []*harness.Process{p}}
 		r.backlogBytes = func() (float64, error) {
-			return pendingBytes(strings.TrimSuffix(write, "/api/v1/write") + "/metrics")
+			return pendingBytes(metricsURL(write))
 		}
 	default:
 		s.Fatalf("unknown program %q: want highlander, %s or vmagent", program, lastRelease)

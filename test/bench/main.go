@@ -51,7 +51,7 @@ func main() {
 	var o options
 	var binary, scenarios string
 	flag.StringVar(&binary, "highlander", "", "the binary; built if empty")
-	flag.StringVar(&scenarios, "scenarios", "servers,steady,groups,burst,relabel,labelmap,metadata,dead-letters,destinations,convert,histograms,idle,silent,disk,wear,drain,large,cpu,standby,backlog,joiner,far,refused,outage,lasting,link,fills,single,pair,pairs,most,sizes,site,lossy,flaky,congested,zstd,compact,compact-backlog,compact-cost,apart,failover,regroup,million,witness,witness-link,overload,slow,verify,refill", "which to run")
+	flag.StringVar(&scenarios, "scenarios", "comparison,servers,steady,groups,burst,relabel,labelmap,metadata,dead-letters,destinations,convert,histograms,idle,silent,disk,wear,drain,large,cpu,standby,backlog,joiner,far,refused,outage,lasting,link,fills,single,pair,pairs,most,sizes,site,lossy,flaky,congested,zstd,compact,compact-backlog,compact-cost,apart,failover,regroup,million,witness,witness-link,overload,slow,verify,refill", "which to run")
 	flag.IntVar(&o.rounds, "rounds", 3, "rounds of the comparison")
 	flag.IntVar(&o.requests, "requests", 1000, "requests of a run of the comparison, 2000 samples each")
 	flag.IntVar(&o.pace, "pace", 200, "requests per second of each source of a pair, beside a standby")
@@ -84,10 +84,10 @@ func main() {
 				"compact": measureCompactLive, "compact-backlog": measureCompactBacklog, "compact-cost": measureCompactCost,
 				"congested": measureCongestedLink, "zstd": measureZstdLive, "wear": measureWear, "witness": measureWitness,
 				"flaky": measureFlakyLink, "witness-link": measureWitnessLink,
-				"silent": measureSilentGroups, "histograms": measureHistograms,
+				"comparison": measureComparison, "silent": measureSilentGroups, "histograms": measureHistograms,
 				"lossy": measureLossyLink, "apart": measureNodesApart, "failover": measureFailover, "verify": measureVerify, "refill": measureRefill}[scenario]
 			if !ok {
-				s.Fatalf("unknown scenario %q: want servers, steady, groups, burst, relabel, labelmap, metadata, dead-letters, destinations, convert, histograms, idle, silent, disk, wear, drain, large, cpu, standby, backlog, joiner, far, refused, outage, lasting, link, fills, single, pair, pairs, most, sizes, site, lossy, flaky, congested, zstd, compact, compact-backlog, compact-cost, apart, failover, regroup, million, witness, witness-link, overload, slow, verify or refill", scenario)
+				s.Fatalf("unknown scenario %q: want comparison, servers, steady, groups, burst, relabel, labelmap, metadata, dead-letters, destinations, convert, histograms, idle, silent, disk, wear, drain, large, cpu, standby, backlog, joiner, far, refused, outage, lasting, link, fills, single, pair, pairs, most, sizes, site, lossy, flaky, congested, zstd, compact, compact-backlog, compact-cost, apart, failover, regroup, million, witness, witness-link, overload, slow, verify or refill", scenario)
 			}
 			rows := seriesRows[scenario]
 			if o.series > 0 || rows == nil {
@@ -122,7 +122,7 @@ type competitor struct {
 type system struct {
 	write     string
 	processes []*harness.Process
-	cluster   *harness.Cluster // nil unless startNodes has made it
+	cluster   *harness.Cluster // nil unless systemOf has made it
 }
 
 func competitors() []competitor {
@@ -157,13 +157,16 @@ func writeRelabelFile(s *harness.Stage) string {
 // startNodes starts n highlander nodes. Sources write to the leader.
 func startNodes(n int, change ...func(*harness.Cluster)) func(*harness.Stage, *sink) system {
 	return func(s *harness.Stage, to *sink) system {
-		c := startCluster(s, n, to, change...)
-		sys := system{write: c.Leader().WriteURL(), cluster: c}
-		for _, node := range c.Nodes {
-			sys.processes = append(sys.processes, node.Process)
-		}
-		return sys
+		return systemOf(startCluster(s, n, to, change...))
 	}
+}
+
+func systemOf(c *harness.Cluster) system {
+	sys := system{write: c.Leader().WriteURL(), cluster: c}
+	for _, node := range c.Nodes {
+		sys.processes = append(sys.processes, node.Process)
+	}
+	return sys
 }
 
 func startCluster(s *harness.Stage, n int, to *sink, change ...func(*harness.Cluster)) *harness.Cluster {

@@ -59,10 +59,14 @@ func pairCompetitors(s *harness.Stage, interval time.Duration) []competitor {
 
 const dedupFlag, dropLabelsFlag = "-streamAggr.dedupInterval", "-streamAggr.dropInputLabels"
 
-// startDeduplicatingVMAgent starts a vmagent that passes on one sample of the pair for each series and scrape interval.
+// dedupArgs makes a vmagent pass on one sample of the pair for each series and scrape interval.
+func dedupArgs(interval time.Duration) []string {
+	return []string{dedupFlag + "=" + interval.String(), dropLabelsFlag + "=prometheus_replica"}
+}
+
 func startDeduplicatingVMAgent(interval time.Duration) func(*harness.Stage, *sink) system {
 	return func(s *harness.Stage, to *sink) system {
-		p, write := harness.StartVMAgent(s, to.url(), dedupFlag+"="+interval.String(), dropLabelsFlag+"=prometheus_replica")
+		p, write := harness.StartVMAgent(s, to.url(), dedupArgs(interval)...)
 		return system{write: write, processes: []*harness.Process{p}}
 	}
 }
@@ -130,8 +134,8 @@ func peakMiBOfEach(s *harness.Stage, sys system) (peaks []int64) {
 	return peaks
 }
 
-// printPeakRatios compares the peak memory of competitor i with the first one, and with its last release. The peak of a
-// cluster is that of its largest node, which is the leader.
+// printPeakRatios prints the peak memory of competitor i relative to the first competitor, and relative to the same
+// setup running the last release. A cluster's peak is the peak of its largest node, normally the leader.
 func printPeakRatios(list []competitor, i int, peaks []int64) {
 	for _, other := range []int{0, releaseOf(list, list[i])} {
 		if other >= 0 && other != i {

@@ -66,7 +66,7 @@ func measureWitnessLink(s *harness.Stage, o options) {
 		before := wireBytes(s, idleWitness)
 		time.Sleep(scrapeInterval)
 		idle := (wireBytes(s, idleWitness) - before) * 8 / 1000 / scrapeInterval.Seconds()
-		startSmallPair(s, func(int) []harness.Map { return queues })
+		startSmallPair(s, scrapeInterval, func(int) []harness.Map { return queues })
 		reports := make([]string, len(runs))
 		var done sync.WaitGroup
 		for i, r := range runs {
