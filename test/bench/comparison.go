@@ -19,6 +19,9 @@ var (
 	comparisonOutage   = flag.Duration("comparison.outage", 3*time.Minute, "how long its links are down")
 )
 
+// freshFirstFlag is vmagent's equivalent of newest_first.
+const freshFirstFlag = "-remoteWrite.inmemoryQueues"
+
 // contender is a program at the site, with a link and a VictoriaMetrics of its own.
 type contender struct {
 	system
@@ -43,7 +46,7 @@ func startContender(s *harness.Stage, name string, nodes int, link badlink.Optio
 		return c
 	}
 	p, write := harness.StartVMAgent(s, url, append(dedupArgs(*comparisonInterval),
-		"-remoteWrite.inmemoryQueues=1",    // like newest_first
+		freshFirstFlag+"=1",
 		"-remoteWrite.retryMaxInterval=5s", // like the default of max_backoff
 	)...)
 	c.system = system{write: write, processes: []*harness.Process{p}}
@@ -53,6 +56,9 @@ func startContender(s *harness.Stage, name string, nodes int, link badlink.Optio
 // measureComparison produces the table of README.md. One real pair writes to vmagent, to one node and to three nodes,
 // before, during and after an outage of their links.
 func measureComparison(s *harness.Stage, o options) {
+	if !vmagentHas(s, "the scenario comparison is skipped", dedupFlag, dropLabelsFlag, freshFirstFlag) {
+		return
+	}
 	onOwnStage(s, func(s *harness.Stage) {
 		interval := *comparisonInterval
 		all := []*contender{
@@ -156,12 +162,14 @@ func (c *contender) catchUp(s *harness.Stage) {
 	c.catchUpBytes = c.uplink.bytes() - before
 }
 
-// checkStored compares the number of samples of each series with the first server's. vmagent may store the second
-// server's scrapes, which have other times, so the period can contain one more or one fewer of them.
+// checkStored compares the number of samples of each series with the first server's. For highlander, they must be
+// equal. vmagent may store the second server's scrapes, which have other times, so the period can contain one more or
+// one fewer. It also deduplicates by the time of arrival, so its documentation allows a margin of error.
 func (c *contender) checkStored(s *harness.Stage, got, want map[string]int) {
-	var slack, missing, doubled int
+	var slack, allowed, missing, doubled int
 	if c.cluster == nil {
 		slack = 1
+		allowed = sumOf(want) / 200
 	}
 	for series, n := range want {
 		missing += max(n-got[series]-slack, 0)
@@ -171,8 +179,8 @@ func (c *contender) checkStored(s *harness.Stage, got, want map[string]int) {
 	}
 	fmt.Printf("    %d samples stored, and %d by the first server: %d missing, %d doubled\n",
 		sumOf(got), sumOf(want), missing, doubled)
-	if len(want) < smallPairSeries || missing > 0 || doubled > 0 {
-		s.Errorf("%s: %d samples of %d series are missing and %d doubled, want none of at least %d series",
-			c.name, missing, len(want), doubled, smallPairSeries)
+	if len(want) < smallPairSeries || missing+doubled > allowed {
+		s.Errorf("%s: %d samples of %d series are missing and %d doubled, want at most %d, and %d series or more",
+			c.name, missing, len(want), doubled, allowed, smallPairSeries)
 	}
 }

@@ -47,14 +47,24 @@ func pairCompetitors(s *harness.Stage, interval time.Duration) []competitor {
 		{name: "three nodes", share: 0.5, start: startNodes(3)},
 		{name: "three nodes, " + lastRelease, share: 0.5, start: startNodes(3, asRelease(s, lastReleaseCommit))},
 	}
-	vmagent := harness.Debian(s, "vmagent", "victoria-metrics")
-	help, err := exec.Command(vmagent, "-help").CombinedOutput()
-	expect.NoError(s, err)
-	if !bytes.Contains(help, []byte(" "+dedupFlag)) || !bytes.Contains(help, []byte(" "+dropLabelsFlag)) {
-		fmt.Printf("%s lacks %s or %s, so no vmagent deduplicates: put a newer one into PATH\n", vmagent, dedupFlag, dropLabelsFlag)
+	if !vmagentHas(s, "no vmagent deduplicates", dedupFlag, dropLabelsFlag) {
 		return list[1:]
 	}
 	return list
+}
+
+// vmagentHas reports whether the vmagent in PATH has all these flags. If not, it prints the consequence.
+func vmagentHas(s *harness.Stage, consequence string, flags ...string) bool {
+	vmagent := harness.Debian(s, "vmagent", "victoria-metrics")
+	help, err := exec.Command(vmagent, "-help").CombinedOutput()
+	expect.NoError(s, err)
+	for _, name := range flags {
+		if !bytes.Contains(help, []byte(" "+name)) {
+			fmt.Printf("%s lacks %s, so %s: put a newer one into PATH\n", vmagent, name, consequence)
+			return false
+		}
+	}
+	return true
 }
 
 const dedupFlag, dropLabelsFlag = "-streamAggr.dedupInterval", "-streamAggr.dropInputLabels"
