@@ -13,8 +13,8 @@ import (
 
 // The flags of the scenario comparison. The live phase and the outage should be multiples of the interval.
 var (
-	comparisonInterval = flag.Duration("comparison.interval", siteInterval, "the scrape interval in that scenario")
-	comparisonWarmUp   = flag.Duration("comparison.warm-up", 4*time.Minute, "its warm-up, after four intervals")
+	comparisonInterval = flag.Duration("comparison.interval", siteInterval, "the scrape interval in comparison")
+	comparisonWarmUp   = flag.Duration("comparison.warm-up", 4*time.Minute, "its warm-up after the pair has started")
 	comparisonLive     = flag.Duration("comparison.live", 150*time.Second, "how long it measures live samples")
 	comparisonOutage   = flag.Duration("comparison.outage", 3*time.Minute, "how long its links are down")
 )
@@ -102,7 +102,8 @@ func measureComparison(s *harness.Stage, o options) {
 		time.Sleep(interval + 3*sendDeadline) // samples wait in the queue of Prometheus, and in vmagent's deduplication
 		want := countBySeries(s, reference, began, until)
 		liveSamples := float64(sumOf(countBySeries(s, reference, liveFrom, down)))
-		diskSamples := float64(sumOf(countBySeries(s, reference, down.Add(*comparisonOutage/3), down.Add(*comparisonOutage))))
+		up := down.Add(*comparisonOutage)
+		diskSamples := float64(sumOf(countBySeries(s, reference, down.Add(*comparisonOutage/3), up)))
 		fmt.Printf("a real pair with %d series every %v, over %.1f Mbit/s and %v, which is down for %v:\n", len(want),
 			interval, float64(o.link.link.BytesPerSecond)*8/1e6, o.link.link.RoundTrip, *comparisonOutage)
 		for i, c := range all {
