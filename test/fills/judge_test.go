@@ -121,7 +121,7 @@ func (r *rig) finish(from time.Time, servers ...*server) outcome {
 		if o.servers[s.name] == nil {
 			o.servers[s.name] = database{}
 		}
-		maps.Copy(o.servers[s.name], dump(r.T, s.data()))
+		maps.Copy(o.servers[s.name], s.usableScrapes())
 	}
 	for _, name := range []string{"vm", "tsdb"} {
 		r.WaitDrained(name)

@@ -50,12 +50,14 @@ func (r *rig) leaveGap(a, b *server, cause gapCause, outage func()) (began time.
 	b.isConnected.Store(false)
 	outage()
 	a.process.Kill()
+	a.cannotSupply(began, time.Now())
 	a.start()
 	a.isConnected.Store(true)
 	if cause == stoppedNode {
 		r.Nodes[0].Start().WaitReady()
 	}
 	r.waitScrapes(a, 0, "late")
+	b.cannotSupply(time.Now(), time.Now().Add(time.Hour)) // it is too late for fills until it has caught up
 	time.Sleep(36 * time.Second)
 	b.isConnected.Store(true)
 	return began

@@ -41,6 +41,10 @@ func TestServersRestartQuickly(t *testing.T) {
 		restart(a, a.stop)
 		restart(b, b.stop)
 		current, _ := r.current("restarts", a, b)
+		if current == b { // two holes with only one scrape between them would look like a longer interval
+			t.Log("a took so long to restart that b has taken over")
+			r.waitScrapes(b, 2, "restarts")
+		}
 		restart(current, current.process.Kill)
 		g, _ := r.Status().Group("restarts")
 		t.Logf("FIGURES %v fills, switchovers %+v", r.filled("restarts"), g.Switchovers[1:])
@@ -59,6 +63,7 @@ func TestSingleNodeRestarts(t *testing.T) {
 		node.Stop()
 		time.Sleep(p.failover + p.interval/2)
 		a.process.Kill()
+		a.cannotSupply(began, time.Now())
 		a.start()
 		time.Sleep(5*time.Second + p.interval/2)
 		b.isConnected.Store(false) // a is the first to send again

@@ -153,6 +153,27 @@ type server struct {
 	isConnected     atomic.Bool
 	statusByPath    atomic.Pointer[map[string]int] // the writes through these paths get this status
 	unanswered      atomic.Pointer[string]         // the next request for this group gets no response
+	unusable        [][2]time.Time                 // see cannotSupply
+}
+
+// cannotSupply says that highlander never gets the server's scrapes of a period in time. So they are not expected in
+// place of the other server's, which a slow machine may make fail.
+func (s *server) cannotSupply(from, until time.Time) {
+	s.unusable = append(s.unusable, [2]time.Time{from, until})
+}
+
+// usableScrapes reads the server's database, without the periods of cannotSupply.
+func (s *server) usableScrapes() database {
+	all := dump(s.rig.T, s.data())
+	for series, samples := range all {
+		for _, period := range s.unusable {
+			samples = slices.DeleteFunc(samples, func(one sample) bool {
+				return period[0].UnixMilli() <= one.time && one.time < period[1].UnixMilli()
+			})
+		}
+		all[series] = samples
+	}
+	return all
 }
 
 const rules = `
