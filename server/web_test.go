@@ -203,8 +203,9 @@ func TestRejectedRequestsAreAProblem(t *testing.T) {
 // A change of the web configuration file also holds for open connections. If it breaks TLS, the status says so.
 func TestWebFileChangesWhileTheNodeRuns(t *testing.T) {
 	cert, key := selfSigned(t, "agent")
-	text := webUsers + "tls_server_config:\n cert_file: " + cert + "\n key_file: " + key + "\n client_auth_type: RequireAnyClientCert\n"
-	web := writeFile(t, filepath.Join(t.TempDir(), "web.yml"), text)
+	text := webUsers + "tls_server_config:\n cert_file: " + cert + "\n key_file: " + key + "\n"
+	web := writeFile(t, filepath.Join(t.TempDir(), "web.yml"), text) // start has no client certificate
+	text += " client_auth_type: RequireAnyClientCert\n"
 	n := start(t, withDestination(newStorage(t).URL)+"web: {config_file: "+web+"}\n")
 	n.client.Transport = &http.Transport{TLSClientConfig: &tls.Config{
 		InsecureSkipVerify: true, Certificates: []tls.Certificate{expect.Value(tls.LoadX509KeyPair(cert, key))},
