@@ -86,3 +86,24 @@ func TestCustomBucketsGetNoFillsWhileClassicBucketsGetNone(t *testing.T) {
 		})
 	}
 }
+
+func TestCustomBucketsGetFillsLongAfterTheLastClassicBucket(t *testing.T) {
+	const custom, last = histogram.CustomBucketsSchema, 200
+	memory := new(fill.Memory)
+	memory.SetMax(64 << 20)
+	table := fill.New(memory, "a", 0)
+	t.Cleanup(table.Close)
+	both, onlyNative := nativeScrape{schema: custom, bound: "1"}, nativeScrape{schema: custom}
+	admit(table, both.bodyAt(t, interval))
+	for _, at := range rounds(2, last, 0) {
+		if at < last*interval {
+			admit(table, onlyNative.bodyAt(t, at))
+		}
+		table.Hold(both.bodyAt(t, at+3000), "b", &standby.Item{}, 0)
+		table.Release(fill.Horizon{Usual: at - 2*interval, Retried: at - 2*interval})
+	}
+	next := onlyNative.bodyAt(t, (last+1)*interval)
+	table.Inspect(next)
+	isNative := func(f fill.Fill) bool { return f.Series == 0 }
+	expect.Equal(t, "filled", slices.ContainsFunc(expect.Value(table.Admit(next, true)).Fills, isNative), true)
+}

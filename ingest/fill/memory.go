@@ -43,7 +43,7 @@ const (
 	rowBytes    = int64(unsafe.Sizeof(row{})) + indexPerRow*4
 	heldBytes   = int64(unsafe.Sizeof(held{}))
 	scrapeBytes = int64(unsafe.Sizeof(scrape{})) + 24 // with its entry in targets.byMoment
-	targetBytes = 592                                 // with its job and instance, two sources, and its entries in the maps of targets
+	targetBytes = 600                                 // with its job and instance, two sources, and its entries in the maps of targets
 	metricBytes = int64(unsafe.Sizeof(metric{})) + 48 // with its entry in metrics.byName
 	labelBytes  = 8
 )

@@ -140,8 +140,8 @@ func (r *row) recordLogged(g *target, from sourceID, s wire.Reading) {
 	if r.last != never && from != r.lastBy { // from now on, an older sample of the current source may be behind a fill
 		r.flags |= isMixed
 	}
-	if r.has(isBucket) {
-		g.hasLoggedBucket = true
+	if r.has(isBucket) && s.Kind != wire.StaleMarker {
+		g.bucketLoggedAt = max(g.bucketLoggedAt, s.Time)
 	}
 	r.last = s.Time
 	r.lastBy = from

@@ -167,8 +167,9 @@ func (g *target) getsNoFillsAsBucket(r *row, at int64) bool {
 }
 
 // countsAsBucket reports whether a series is a classic bucket, or may be the other form of classic buckets in the log.
+// Those no longer count once the series has gone on for a while without them.
 func (g *target) countsAsBucket(r *row) bool {
-	return r.has(isBucket) || r.has(hasCustomBuckets) && g.hasLoggedBucket
+	return r.has(isBucket) || r.has(hasCustomBuckets) && g.bucketLoggedAt > max(never, r.last-stepMax)
 }
 
 // recordOnlyOfStandby records a sample of a series that the current source has been seen to leave out. If the series is

@@ -36,6 +36,7 @@ type target struct {
 	split          split
 	// bucketsDifferAt is the time of the newest sample of a bucket that only a standby has.
 	bucketsDifferAt int64
+	bucketLoggedAt  int64 // time of the newest value of a classic bucket in the log
 	renamedAt       int64 // time of the newest scrape that was skipped as renamed
 	isLocal         bool  // the instance is localhost
 	isNamed         bool  // it has a job and an instance
@@ -43,7 +44,6 @@ type target struct {
 	looksFederated  bool  // two sources have had a scrape with the same time
 	hasOwnTimes     bool  // the exporter sets the timestamps of some series
 	hasCounter      bool  // some series is certainly a counter
-	hasLoggedBucket bool  // the log has a classic bucket of the target
 	isUsed          bool  // a series has belonged to it since Expire began
 	oldestHeld      int64 // time of the oldest held sample that Expire has found
 	held            heldOfTarget
@@ -116,7 +116,7 @@ func (t *Table) addTarget(at address, labels []uint64) (position uint32, ok bool
 // nothing there.
 var blankTarget = target{
 	longDistanceEnd: never, currentSentUpTo: never, othersTakenUpTo: never, resetLoggedAt: never, disorderedAt: never,
-	oldestHeld: forever, bucketsDifferAt: never, renamedAt: never, split: split{time: never},
+	oldestHeld: forever, bucketsDifferAt: never, bucketLoggedAt: never, renamedAt: never, split: split{time: never},
 }
 
 // add stores a target, in an unused position if there is one, indexes it by address and instance, and returns its
