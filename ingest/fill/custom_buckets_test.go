@@ -63,10 +63,7 @@ func TestCustomBucketsGetNoFillsWhileClassicBucketsGetNone(t *testing.T) {
 		"only the standby has classic buckets": {custom, "", "1.0", false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			memory := new(fill.Memory)
-			memory.SetMax(64 << 20)
-			table := fill.New(memory, "a", 0)
-			t.Cleanup(table.Close)
+			table := newEmptyTable(t, "a")
 			for i, at := range rounds(1, 11, 0) {
 				isEnded := tt.beginsEnded && i == 0
 				if i < 10 { // the current source misses the last one
@@ -89,10 +86,7 @@ func TestCustomBucketsGetNoFillsWhileClassicBucketsGetNone(t *testing.T) {
 
 func TestCustomBucketsGetFillsLongAfterTheLastClassicBucket(t *testing.T) {
 	const custom, last = histogram.CustomBucketsSchema, 200
-	memory := new(fill.Memory)
-	memory.SetMax(64 << 20)
-	table := fill.New(memory, "a", 0)
-	t.Cleanup(table.Close)
+	table := newEmptyTable(t, "a")
 	both, onlyNative := nativeScrape{schema: custom, bound: "1"}, nativeScrape{schema: custom}
 	admit(table, both.bodyAt(t, interval))
 	for _, at := range rounds(2, last, 0) {

@@ -28,12 +28,17 @@ func ofPod(t *testing.T, pod string, at int64, v float64, series ...string) fill
 	return bodyOf(t, &req, 1000*interval)
 }
 
-// newPair returns a table in which a is current, after ten rounds of the pod "old". The standbys scrape 3 s apart.
-func newPair(t *testing.T, standbys ...string) *fill.Table {
+func newEmptyTable(t *testing.T, current string) *fill.Table {
 	memory := new(fill.Memory)
 	memory.SetMax(64 << 20)
-	table := fill.New(memory, "a", 0)
+	table := fill.New(memory, current, 0)
 	t.Cleanup(table.Close)
+	return table
+}
+
+// newPair returns a table in which a is current, after ten rounds of the pod "old". The standbys scrape 3 s apart.
+func newPair(t *testing.T, standbys ...string) *fill.Table {
+	table := newEmptyTable(t, "a")
 	for _, at := range rounds(1, 10, 0) {
 		admit(table, ofPod(t, "old", at, 1, "1", "+Inf", "up"))
 		for i, name := range standbys {
@@ -84,10 +89,7 @@ func TestBucketsEndTogetherIfTwoServersHaveMarkers(t *testing.T) {
 // newTableAfterMarkers returns a table that is built after b has taken over. The log has ten rounds of a deleted pod
 // from a, and a's stale markers for only some of its series.
 func newTableAfterMarkers(t *testing.T, ended ...string) *fill.Table {
-	memory := new(fill.Memory)
-	memory.SetMax(64 << 20)
-	table := fill.New(memory, "b", 0)
-	t.Cleanup(table.Close)
+	table := newEmptyTable(t, "b")
 	for _, at := range rounds(1, 10, 0) {
 		table.Replay(ofPod(t, "old", at, 1, "1", "+Inf", "up"), "a", fill.FromEarlierEpoch)
 	}
