@@ -84,20 +84,25 @@ func TestCustomBucketsGetNoFillsWhileClassicBucketsGetNone(t *testing.T) {
 	}
 }
 
-func TestCustomBucketsGetFillsLongAfterTheLastClassicBucket(t *testing.T) {
-	const custom, last = histogram.CustomBucketsSchema, 200
-	table := newEmptyTable(t, "a")
+func TestCustomBucketsGetFillsAgainAfterTheLastClassicBucket(t *testing.T) {
+	const custom = histogram.CustomBucketsSchema
 	both, onlyNative := nativeScrape{schema: custom, bound: "1"}, nativeScrape{schema: custom}
-	admit(table, both.bodyAt(t, interval))
-	for _, at := range rounds(2, last, 0) {
-		if at < last*interval {
-			admit(table, onlyNative.bodyAt(t, at))
-		}
-		table.Hold(both.bodyAt(t, at+3000), "b", &standby.Item{}, 0)
-		table.Release(fill.Horizon{Usual: at - 2*interval, Retried: at - 2*interval})
+	for last, isFilled := range map[int64]bool{14: false, 20: true, 200: true} {
+		t.Run(fmt.Sprint("a hole at scrape ", last), func(t *testing.T) {
+			table := newEmptyTable(t, "a")
+			for at := int64(interval); at <= last*interval; at += interval {
+				if at <= 10*interval {
+					admit(table, both.bodyAt(t, at))
+				} else if at < last*interval {
+					admit(table, onlyNative.bodyAt(t, at))
+				}
+				table.Hold(nativeScrape{schema: custom, bound: "1.0"}.bodyAt(t, at+3000), "b", &standby.Item{}, 0)
+				table.Release(fill.Horizon{Usual: at - interval, Retried: at - interval})
+			}
+			next := onlyNative.bodyAt(t, (last+1)*interval)
+			table.Inspect(next)
+			isNative := func(f fill.Fill) bool { return f.Series == 0 }
+			expect.Equal(t, "filled", slices.ContainsFunc(expect.Value(table.Admit(next, true)).Fills, isNative), isFilled)
+		})
 	}
-	next := onlyNative.bodyAt(t, (last+1)*interval)
-	table.Inspect(next)
-	isNative := func(f fill.Fill) bool { return f.Series == 0 }
-	expect.Equal(t, "filled", slices.ContainsFunc(expect.Value(table.Admit(next, true)).Fills, isNative), true)
 }

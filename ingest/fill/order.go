@@ -143,6 +143,10 @@ func (r *row) recordLogged(g *target, from sourceID, s wire.Reading) {
 	if r.has(isBucket) && s.Kind != wire.StaleMarker {
 		g.bucketLoggedAt = max(g.bucketLoggedAt, s.Time)
 	}
+	if r.has(hasCustomBuckets) && s.Kind != wire.StaleMarker && !r.has(followsHole) &&
+		r.last-g.bucketLoggedAt > scrapesWithoutBuckets*interval {
+		g.bucketLoggedAt = never
+	}
 	r.last = s.Time
 	r.lastBy = from
 	r.set(isFilled, false)

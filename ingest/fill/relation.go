@@ -166,10 +166,13 @@ func (g *target) getsNoFillsAsBucket(r *row, at int64) bool {
 	return g.countsAsBucket(r) && g.bucketsDiffer(at)
 }
 
+// A target's classic buckets have ended once the log has custom buckets of more than scrapesWithoutBuckets later
+// scrapes. Fewer may mean that a shard is late.
+const scrapesWithoutBuckets = 4
+
 // countsAsBucket reports whether a series is a classic bucket, or may be the other form of classic buckets in the log.
-// Those no longer count once the series has gone on for a while without them.
 func (g *target) countsAsBucket(r *row) bool {
-	return r.has(isBucket) || r.has(hasCustomBuckets) && g.bucketLoggedAt > max(never, r.last-stepMax)
+	return r.has(isBucket) || r.has(hasCustomBuckets) && g.bucketLoggedAt != never
 }
 
 // recordOnlyOfStandby records a sample of a series that the current source has been seen to leave out. If the series is

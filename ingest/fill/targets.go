@@ -36,7 +36,7 @@ type target struct {
 	split          split
 	// bucketsDifferAt is the time of the newest sample of a bucket that only a standby has.
 	bucketsDifferAt int64
-	bucketLoggedAt  int64 // time of the newest value of a classic bucket in the log
+	bucketLoggedAt  int64 // time of the newest value of a classic bucket in the log, until those have ended
 	renamedAt       int64 // time of the newest scrape that was skipped as renamed
 	isLocal         bool  // the instance is localhost
 	isNamed         bool  // it has a job and an instance
