@@ -38,13 +38,19 @@ type trial struct {
 	problems map[string]harness.Problem // the last state of each that was seen, by kind and subject
 }
 
-// runTrials runs all stories at once. They wait nearly all the time, so the limit of -parallel is not for them.
+// trialSlots limits the trials of all tests. With Prometheus 3, all of them at once need more than two cores, and their
+// scrapes time out.
+var trialSlots = make(chan struct{}, 22)
+
+// runTrials runs the stories side by side. They wait nearly all the time, so the limit of -parallel is not for them.
 func runTrials(t *testing.T, stories map[string]func(*trial)) {
 	prometheus := harness.StartPrometheus(t, harness.PrometheusOptions{Name: "storage"})
 	victoria := harness.StartVictoriaMetrics(t, "-search.disableCache")
 	var running sync.WaitGroup
 	for _, name := range slices.Sorted(maps.Keys(stories)) {
+		trialSlots <- struct{}{}
 		running.Go(func() {
+			defer func() { <-trialSlots }()
 			t.Run(name, func(t *testing.T) {
 				r := &trial{t: t, label: path.Base(t.Name()), prometheus: prometheus.Web, victoria: victoria.Web}
 				r.problems = map[string]harness.Problem{}
