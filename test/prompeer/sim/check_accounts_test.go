@@ -170,6 +170,10 @@ func (o *outcome) isFilledInOtherForm(d delivery) bool {
 // endsOnlyBuckets reports whether a stale marker of custom buckets has ended all buckets, while fills of the classic
 // form continue _sum and _count. That happens while the servers label a target's buckets differently.
 func (o *outcome) endsOnlyBuckets(d delivery, partKeys []string) bool {
+	isRespelled := func(s *series) bool { return s.kind == respelled }
+	if !slices.ContainsFunc(slices.Collect(maps.Values(d.group.series)), isRespelled) {
+		return false
+	}
 	return slices.ContainsFunc(d.places, func(at place) bool {
 		isOpen := func(key string) bool { return isOpenAt(o.accounts.stored[address{at, key}], d.logged.time+1) }
 		for i, key := range partKeys {
