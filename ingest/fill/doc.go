@@ -73,6 +73,7 @@
 //	table.go     Table, and the rows of its series; index.go finds them, and memory.go limits and expires them
 //	sources.go   the list of sources, and one that has several addresses
 //	replicas.go  decides which sources are replicas; successor.go collects the evidence for a new current source
+//	removals.go  passes the removed targets on to a table that replaces this one
 //	unrelated.go a standby that is not a replica, or whose samples are older than the table
 //	relation.go  whether a standby's target is shared, renamed or extra; metrics.go tracks the metric names
 //	targets.go   targets, their intervals, and when each source has scraped them
