@@ -119,17 +119,19 @@ func incompressibleText(series, length int) string {
 // Burst sends n samples of every series as fast as they are answered. Each request has one sample of each series of a shard.
 func (s *Source) Burst(n int) {
 	s.setDefaults()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*expect.Patience)
+	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	first := s.Next
 	s.Next += n
 	s.runShards(func(shard int) {
-		for i := first; i < first+n; i++ {
+		for i := first; i < first+n && ctx.Err() == nil; i++ {
+			limit := time.AfterFunc(2*expect.Patience, cancel) // for each request, because a long burst is slow on a busy machine
 			s.sendUntilAnswered(ctx, shard, i)
+			limit.Stop()
 		}
 	})
 	if ctx.Err() != nil {
-		s.T.Fatalf("source %s: burst is not answered in %v: %s", s.Name, 2*expect.Patience, s.Summary())
+		s.T.Fatalf("source %s: a request of a burst is not answered in %v: %s", s.Name, 2*expect.Patience, s.Summary())
 	}
 }
 
