@@ -15,4 +15,4 @@ configMapGenerator:
 images:
   - name: highlander
     newName: registry.example/highlander
-    newTag: 1.13.0
+    newTag: 1.14.0

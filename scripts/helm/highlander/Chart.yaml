@@ -4,5 +4,5 @@ description: Lets one Prometheus server of each pair through to long-term storag
 home: https://github.com/highlander-io/highlander
 type: application
 # Both must agree with the repository's VERSION file.
-version: 1.13.0
-appVersion: 1.13.0
+version: 1.14.0
+appVersion: 1.14.0
