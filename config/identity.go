@@ -96,8 +96,8 @@ func slowHash(salt string, secrets ...string) string {
 	}
 	text := quotedLine(secrets...)
 	compute, _ := slowHashes.LoadOrStore(hashOf(salt+text), sync.OnceValue(func() string {
-		key, _ := pbkdf2.Key(sha256.New, text, []byte("highlander login "+salt), rounds, bytes) // only a wrong length fails
-		return hex.EncodeToString(key)
+		key, _ := pbkdf2.Key(sha256.New, text, []byte("highlander login "+salt), rounds, 16) // FIPS mode refuses shorter keys
+		return hex.EncodeToString(key[:bytes])
 	}))
 	return compute.(func() string)() //nolint:forcetypeassert // the map has no other values
 }

@@ -38,8 +38,13 @@ func (e *Egress) checkReload(next map[string]*target) error {
 			d.Entry = t.entry
 		}
 	}
-	c := r.compare(next, func(*fsm.Destination) bool { return false })
-	if err := checkCount(c, r); err != nil {
+	c, aside := r.compare(next, func(*fsm.Destination) bool { return false })
+	for i := range changes {
+		if at := slices.IndexFunc(aside, func(a fsm.Configured) bool { return a.FormerName == changes[i].Destination }); at >= 0 {
+			changes[i].Destination = aside[at].Name
+		}
+	}
+	if err := cmp.Or(checkCount(c, r), e.checkHistory(c, r)); err != nil {
 		return err
 	}
 	if level := e.options.State.FeatureLevel(); level < fsm.Level10 {
@@ -70,6 +75,15 @@ func checkCount(c *fsm.Configure, r registry) error {
 	return nil
 }
 
+// checkHistory refuses changes for which the state would forget an earlier one that a backlog still needs.
+func (e *Egress) checkHistory(c *fsm.Configure, r registry) error {
+	if more := len(r.changesOf(c)); more > 0 && len(e.options.State.Changes())+more > fsm.ChangesMax {
+		return fmt.Errorf("remote_write: %w: %d changes of destinations since the oldest waiting sample: "+
+			"deliver or skip the oldest backlog, or forget a removed destination", fsm.ErrLimit, fsm.ChangesMax)
+	}
+	return nil
+}
+
 // NewURL is a destination whose backlog a reload sends to another URL.
 type NewURL struct {
 	Destination    string
@@ -83,14 +97,14 @@ func (e *Egress) FindNewURLs(list []Destination) (found []NewURL) {
 	e.mu.Lock()
 	running, isLeading := maps.Clone(e.targets), e.leading
 	e.mu.Unlock()
+	r, next := e.readRegistry(), map[string]*target{}
+	for _, d := range list {
+		next[d.Name] = &target{Destination: d, public: config.RedactURL(d.URL), entry: d.Entry()}
+	}
+	matches := r.match(next)
 	for i := range list {
 		name, url := list[i].Name, config.RedactURL(list[i].URL)
-		d, isRegistered := e.options.State.Destination(name)
-		former := d.URL // of a destination that is put back into the file
-		if t := running[name]; t != nil {
-			former = t.public
-		}
-		if isRegistered && url != former {
+		if d, t := r[name], running[name]; matches[name] == name && (t == nil && url != d.URL || t != nil && url != t.public) {
 			found = append(found, NewURL{name, client.HideKeys(url), d.Backlog.Samples, !isLeading && d.URL != url})
 		}
 	}
@@ -106,7 +120,7 @@ func (e *Egress) describeRecord(ctx context.Context, c *fsm.Configure, r registr
 		case to.FormerName != "":
 			return "renaming " + humanize.Name(to.FormerName)
 		case d == nil:
-		case moved.Find(append(e.additionsAfter(ctx, d, r), changes...), d.Name, d.Entry.Account) != nil:
+		case moved.Read(append(e.additionsAfter(ctx, d, r), changes...)).Find(d.Name).Takers(0) != nil:
 			return "moving series from " + humanize.Name(d.Name) + " to another destination"
 		case d.Entry.Tenant != to.Tenant && e.options.State.Verification(d.Name).Last.Time != 0:
 			return "changing the tenant of " + humanize.Name(d.Name) + ", which has been verified,"
@@ -130,7 +144,7 @@ func (e *Egress) checkLostMove(ctx context.Context, lost movedBacklog) (refusal 
 	err := e.visitMoved(ctx, lost, func(first *backlog.Batch, takers []string) bool {
 		if age := e.options.Now().Sub(time.UnixMilli(first.Time)); age > transitMax {
 			refusal = fmt.Errorf("%[1]s has a backlog of %[2]s with series that have moved to %[3]s, and another tenant, user or "+
-				"path must not get them: keep these settings until it has delivered that backlog, or let it keep the series again. "+
+				"URL must not get them: keep these settings until it has delivered that backlog, or let it keep the series again. "+
 				"To drop them, reload with only the new rules, and run `highlander destination skip --moved %[4]s`",
 				humanize.Name(lost.dest.Name), humanize.Duration(age), DescribeTakers(takers), humanize.Arguments(lost.dest.Name))
 		}
@@ -143,11 +157,7 @@ func (e *Egress) checkLostMove(ctx context.Context, lost movedBacklog) (refusal 
 func DescribeTakers(names []string) string {
 	var texts []string
 	for _, name := range names {
-		if name == "" {
-			texts = append(texts, "a forgotten destination")
-		} else {
-			texts = append(texts, humanize.Name(name))
-		}
+		texts = append(texts, humanize.Name(name))
 	}
 	return humanize.List(texts)
 }

@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/egress/backlog"
 	"github.com/highlander-io/highlander/egress/client"
+	"github.com/highlander-io/highlander/egress/moved"
 	"github.com/highlander-io/highlander/fsm"
 )
 
@@ -27,10 +30,30 @@ func (e *Egress) readRegistry() registry {
 	return r
 }
 
+// asideSuffix ends the name of a destination that has had to give its own to another one.
+const asideSuffix = "-former"
+
 // compare returns the command that makes the state equal to a configuration, with the new destinations first. It leaves
 // out the targets for which isHeldBack returns true, as if they were not configured.
-func (r registry) compare(targets map[string]*target, isHeldBack func(*fsm.Destination) bool) *fsm.Configure {
-	c, formerNames := &fsm.Configure{}, r.findRenames(targets)
+//
+// A command may be applied twice, so it cannot exchange names. Destinations whose names go to others are therefore first
+// renamed by the commands in aside. compare does that in r.
+func (r registry) compare(targets map[string]*target, isHeldBack func(*fsm.Destination) bool) (c *fsm.Configure, aside []fsm.Configured) {
+	matches, continues := r.match(targets), map[string]*fsm.Destination{}
+	for name, recorded := range matches {
+		continues[name] = r[recorded]
+	}
+	for _, name := range slices.Sorted(maps.Keys(targets)) {
+		if d := r[name]; d != nil && d != continues[name] && !d.Entry.IsZero() {
+			for r[d.Name] != nil || targets[d.Name] != nil {
+				d.Name += asideSuffix
+			}
+			delete(r, name)
+			r[d.Name], d.Unconfigured = d, 0
+			aside = append(aside, fsm.Configured{Name: d.Name, FormerName: name, URL: d.URL, Entry: d.Entry})
+		}
+	}
+	c = &fsm.Configure{}
 	var changed []fsm.Configured
 	continued := map[string]bool{}
 	for _, name := range slices.Sorted(maps.Keys(targets)) {
@@ -38,7 +61,10 @@ func (r registry) compare(targets map[string]*target, isHeldBack func(*fsm.Desti
 		if d != nil && isHeldBack(d) {
 			continue
 		}
-		to := fsm.Configured{Name: name, FormerName: formerNames[name], URL: t.public, Entry: t.entry}
+		to := fsm.Configured{Name: name, URL: t.public, Entry: t.entry}
+		if former := continues[name]; former != nil && former != d {
+			to.FormerName = former.Name
+		}
 		continued[name] = true
 		continued[to.FormerName] = true
 		switch {
@@ -54,37 +80,61 @@ func (r registry) compare(targets map[string]*target, isHeldBack func(*fsm.Desti
 			c.Unconfigured = append(c.Unconfigured, name)
 		}
 	}
-	return c
+	return c, aside
 }
 
-// findRenames returns the removed destinations that continue under a new name, by that name. They must have the same URL,
-// login and rules. For a flag's destination, it is enough that only one new name has its URL.
-func (r registry) findRenames(targets map[string]*target) map[string]string {
-	formerNames := map[string]string{}
-	var removed []*fsm.Destination
-	for _, name := range slices.Sorted(maps.Keys(r)) {
-		if targets[name] == nil {
-			removed = append(removed, r[name])
-		}
-	}
-	// The one that was removed last is the one that the operator has renamed.
-	slices.SortStableFunc(removed, func(a, b *fsm.Destination) int {
-		return cmp.Compare(uint64(b.Unconfigured-1), uint64(a.Unconfigured-1))
+// match returns the recorded destination that each target continues, by their names. The best matches are made first.
+func (r registry) match(targets map[string]*target) map[string]string {
+	// Of the removed ones, the last is the one that the operator has renamed.
+	recorded := slices.SortedFunc(maps.Values(r), func(a, b *fsm.Destination) int {
+		return cmp.Or(cmp.Compare(uint64(b.Unconfigured-1), uint64(a.Unconfigured-1)), cmp.Compare(a.Name, b.Name))
 	})
-	for _, old := range removed {
-		heirs := slices.DeleteFunc(slices.Sorted(maps.Keys(targets)), func(name string) bool {
-			return targets[name].public != old.URL || !r.isNew(name, old)
-		})
-		for _, name := range heirs {
-			entry := targets[name].entry
-			isSameLogin := entry.Login == old.Entry.Login
-			if formerNames[name] == "" && (isSameLogin && entry.Rules == old.Entry.Rules || isOfFlag(old) && len(heirs) == 1) {
-				formerNames[name] = old.Name
-				break
+	names, matches, isTaken := slices.Sorted(maps.Keys(targets)), map[string]string{}, map[string]bool{}
+	for rank := range noMatch {
+		for _, d := range recorded {
+			for _, name := range names {
+				if !isTaken[d.Name] && matches[name] == "" && r.rank(targets[name], d, targets) == rank {
+					matches[name], isTaken[d.Name] = d.Name, true
+				}
 			}
 		}
 	}
-	return formerNames
+	return matches
+}
+
+const noMatch = 7
+
+// rank says how well a target matches a recorded destination; 0 is best. Two of account, rules and name beat one.
+func (r registry) rank(t *target, d *fsm.Destination, targets map[string]*target) int {
+	namesake := r[t.Name]
+	hasName, hasRules, hasAccount := namesake == d, t.entry.Rules == d.Entry.Rules, t.public == d.URL && t.entry.Login == d.Entry.Login
+	isOnlyHeir := func() bool {
+		for name, other := range targets {
+			if (other.public == d.URL && r.isNew(name, d)) != (other == t) {
+				return false
+			}
+		}
+		return true
+	}
+	switch {
+	case hasName && (hasAccount && hasRules || t.Positional):
+		return 0
+	case !hasName && namesake != nil && namesake.Entry.IsZero() && !r.isNew(t.Name, d):
+		return noMatch
+	case hasAccount && hasRules && (d.Unconfigured == 0 || r.isNew(t.Name, d)):
+		return 1
+	case hasName && hasAccount:
+		return 2
+	case hasName && hasRules:
+		return 3
+	case hasAccount && (namesake != nil || targets[d.Name] != nil || strings.HasSuffix(d.Name, asideSuffix)):
+		return 4 // only if a name would otherwise take a backlog to another account
+	case isOfFlag(d) && targets[d.Name] == nil && isOnlyHeir():
+		return 5
+	case hasName:
+		return 6
+	}
+	return noMatch
 }
 
 // isNew reports whether a name can take over from old. At feature level 9 it may have been registered beside old, which
@@ -116,7 +166,7 @@ func (e *Egress) recordDestinations(ctx context.Context, targets map[string]*tar
 		err = e.importNotes(ctx, targets)
 		r = e.readRegistry()
 	}
-	c := r.compare(targets, isHeldBack)
+	c, aside := r.compare(targets, isHeldBack)
 	unrecorded = map[string]bool{}
 	for i := range c.Destinations {
 		unrecorded[c.Destinations[i].Name] = true
@@ -126,11 +176,11 @@ func (e *Egress) recordDestinations(ctx context.Context, targets map[string]*tar
 		return unrecorded
 	}
 	if err == nil {
-		err = e.commitEntries(ctx, c, targets)
+		err = e.commitEntries(ctx, c, aside, r, targets)
 	}
 	for i := range c.Destinations {
 		to := &c.Destinations[i]
-		unrecorded[to.Name] = err != nil
+		unrecorded[to.Name] = err != nil || to.Entry != targets[to.Name].entry
 		if ctx.Err() == nil {
 			e.reportRegistration(to, r[to.Name], err)
 		}
@@ -138,9 +188,16 @@ func (e *Egress) recordDestinations(ctx context.Context, targets map[string]*tar
 	return unrecorded
 }
 
-// limitCommand removes the destinations from c that the state or the command has no room for.
+// limitCommand removes the destinations from c that the state or the command has no room for. First it replaces rules by
+// their hashes, so that the change still takes effect at one index. Their texts follow in later commands.
 func (e *Egress) limitCommand(c *fsm.Configure, r registry) {
-	total, bytes := len(r), 0
+	total, bytes, rulesBytes := len(r), 0, 0
+	for i := range c.Destinations {
+		to := &c.Destinations[i]
+		if rulesBytes += len(to.Rules); rulesBytes > fsm.RulesBytesMax && !moved.IsHash(to.Rules) {
+			to.Rules = moved.Hash(to.Rules)
+		}
+	}
 	c.Destinations = slices.DeleteFunc(c.Destinations, func(to fsm.Configured) bool {
 		entry, err := fsm.Encode(&fsm.Configure{Destinations: []fsm.Configured{to}})
 		if err == nil && r[to.Name] == nil && to.FormerName == "" {
@@ -159,25 +216,51 @@ func (e *Egress) limitCommand(c *fsm.Configure, r registry) {
 
 // commitEntries commits c. It first stops the deliveries that c changes, so that none of them passes a later batch with
 // its former rules.
-func (e *Egress) commitEntries(ctx context.Context, c *fsm.Configure, targets map[string]*target) error {
+func (e *Egress) commitEntries(ctx context.Context, c *fsm.Configure, aside []fsm.Configured, r registry, targets map[string]*target) error {
 	var stopping sync.WaitGroup
 	for lane, d := range e.currentDeliveries() {
 		isChanged := slices.Contains(c.Unconfigured, lane.Destination) || slices.ContainsFunc(c.Destinations, func(to fsm.Configured) bool {
 			return lane.Destination == to.Name || lane.Destination == to.FormerName
 		})
 		// The rules of a taker also filter the moved series.
-		if at, _, _ := lane.Position(e.options.State); isChanged || d.memory.moved.After(at) != nil {
+		at, _, _ := lane.Position(e.options.State)
+		if isChanged || slices.ContainsFunc(d.memory.changes, func(c fsm.Change) bool { return c.Destination == lane.Destination && c.Index > at }) {
 			stopping.Go(func() { d.halt(stopWithin) })
 		}
 	}
 	stopping.Wait()
-	for _, lost := range e.readRegistry().findLostMoves(c, e.options.State.Changes(), targets) {
+	if err := e.checkHistory(c, r); err != nil {
+		return err
+	}
+	now := e.options.Now().UnixMilli()
+	for _, to := range aside {
+		delete(e.memories, to.FormerName) // what was learned under that name is about another storage
+		e.mu.Lock()
+		maps.DeleteFunc(e.deliveries, func(lane backlog.Lane, _ *delivery) bool { return lane.Destination == to.FormerName })
+		e.mu.Unlock()
+		if err := e.commitOnce(ctx, &fsm.Configure{Destinations: []fsm.Configured{to}, Time: now}); err != nil {
+			return err
+		}
+	}
+	for _, lost := range r.findLostMoves(c, e.options.State.Changes(), targets) {
 		if err := e.listMovedAsGaps(ctx, lost, fsm.CauseMoved); err != nil {
 			return err
 		}
 	}
-	c.Time = e.options.Now().UnixMilli()
-	return e.commitOnce(ctx, c)
+	// The changes in the state have no URL. So a new one is recorded afterwards, together with giving up the moved series.
+	commands := []*fsm.Configure{{Destinations: slices.Clone(c.Destinations), Unconfigured: c.Unconfigured, Time: now}}
+	for i, to := range c.Destinations {
+		if d := r[cmp.Or(to.FormerName, to.Name)]; d != nil && d.URL != to.URL {
+			commands[0].Destinations[i].URL, to.FormerName = d.URL, ""
+			commands = append(commands, &fsm.Configure{Destinations: []fsm.Configured{to}, GiveUp: to.Name, Time: now})
+		}
+	}
+	for _, command := range commands {
+		if err := e.commitOnce(ctx, command); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // commitOnce gives up after registerWithin.

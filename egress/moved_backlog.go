@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/prometheus/prometheus/model/relabel"
 
@@ -39,20 +40,34 @@ func (r registry) changesOf(c *fsm.Configure) (list []fsm.Change) {
 	return list
 }
 
-// findLostMoves returns the moved series that c would drop, because it gives their former owner another account.
+// findLostMoves returns the moved series that c would give up.
 func (r registry) findLostMoves(c *fsm.Configure, changes []fsm.Change, targets map[string]*target) (lost []movedBacklog) {
-	changes = slices.Concat(changes, r.changesOf(c))
+	history := sync.OnceValue(func() moved.History {
+		planned := r.changesOf(c)
+		for i := range planned { // as if nothing were given up, and as if rules that are not known kept all series
+			p := &planned[i]
+			if p.After.Account, p.After.Login = p.Before.Account, p.Before.Login; moved.IsHash(p.Before.Rules) {
+				p.Before.Rules = moved.Encode(nil)
+			}
+		}
+		return moved.Read(slices.Concat(changes, planned))
+	})
 	for i := range c.Destinations {
 		to := &c.Destinations[i]
-		d := r[cmp.Or(to.FormerName, to.Name)]
-		if d == nil || d.Entry.Account == to.Account {
-			continue
-		}
-		if moves := moved.Find(changes, d.Name, d.Entry.Account); moves != nil {
-			lost = append(lost, movedBacklog{d, targets[to.Name].WriteRelabelConfigs, moves})
+		if d := r[cmp.Or(to.FormerName, to.Name)]; d != nil && givesUpMoves(d, to) {
+			if moves := history().Find(d.Name); moves != nil {
+				lost = append(lost, movedBacklog{d, targets[to.Name].WriteRelabelConfigs, moves})
+			}
 		}
 	}
 	return lost
+}
+
+// givesUpMoves reports whether a change gives d another account, or replaces rules that were too long to be recorded.
+// A new token under the same rules is the same account.
+func givesUpMoves(d *fsm.Destination, to *fsm.Configured) bool {
+	hasOtherRules := d.Entry.Rules != to.Rules && d.Entry.Rules != moved.Hash(to.Rules)
+	return d.URL != to.URL || d.Entry.Account != to.Account || hasOtherRules && (d.Entry.Login != to.Login || moved.IsHash(d.Entry.Rules))
 }
 
 // visitMoved calls visit for each waiting batch that has moved series, with their takers, until it returns false.
@@ -70,6 +85,9 @@ func (e *Egress) visitMoved(ctx context.Context, m movedBacklog, visit func(b *b
 			continue
 		}
 		takers := m.moves.Takers(b.Index)
+		if len(takers) == 0 {
+			continue
+		}
 		if decoded += len(b.Body); decoded <= movedSearchBytes {
 			decoder.Contents(b)
 			takers = filter.Moved.Takers(b.Index - 1)
@@ -87,7 +105,6 @@ func (e *Egress) listMovedAsGaps(ctx context.Context, m movedBacklog, cause stri
 	periods := map[string]cursor.DroppedPeriods{}
 	err := e.visitMoved(ctx, m, func(b *backlog.Batch, takers []string) bool {
 		for _, taker := range takers {
-			taker = cmp.Or(taker, m.dest.Name)
 			if periods[taker] == nil {
 				periods[taker] = cursor.DroppedPeriods{}
 			}
@@ -125,7 +142,7 @@ func (e *Egress) SkipMoved(ctx context.Context, name string) error {
 	}
 	e.haltLanes(cursor.Drop{Log: e.log, Destination: name, To: afterAll, WithReplay: true})
 	dest, _ := e.options.State.Destination(name)
-	moves := moved.Find(e.options.State.Changes(), name, dest.Entry.Account)
+	moves := moved.Read(e.options.State.Changes()).Find(name)
 	if _, lowest := backlog.Lowest(&dest); lowest+1 >= moves.End() {
 		return fmt.Errorf("the backlog of %q has no series that have moved to another destination", name)
 	}

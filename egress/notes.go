@@ -50,10 +50,10 @@ func (e *Egress) importNotes(ctx context.Context, targets map[string]*target) er
 		}
 	}
 	r := e.readRegistry()
-	formerNames := r.findRenames(targets) // a name that takes over from another must stay without an entry
+	matches := r.match(targets) // a name that takes over from another must stay without an entry
 	for _, name := range slices.Sorted(maps.Keys(r)) {
 		note := e.options.Notes[name]
-		if note.IsZero() || !r[name].Entry.IsZero() || formerNames[name] != "" {
+		if note.IsZero() || !r[name].Entry.IsZero() || cmp.Or(matches[name], name) != name {
 			continue
 		}
 		to := fsm.Configured{Name: name, URL: r[name].URL, Entry: note.Entry, TenantChanged: note.TenantChanged}

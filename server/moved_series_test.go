@@ -93,7 +93,7 @@ func TestBacklogOfANewTeamKeepsItsAccount(t *testing.T) {
 		return n.Reload()
 	}
 	expect.NoError(t, reload("", "db|shop"))
-	expect.Error(t, reload("/other", "db|shop"), nil, "another tenant, user or path must not get them")
+	expect.Error(t, reload("/other", "db|shop"), nil, "another tenant, user or URL must not get them")
 	expect.NoError(t, reload("", "db")) // the way out that the error names
 	expect.NoError(t, reload("/other", "db"))
 	expect.NoError(t, reload("/other", "db|shop"))
@@ -183,5 +183,6 @@ func TestLevel9RefusesAReloadThatNeedsARecord(t *testing.T) {
 	n.writeTeams("shop")
 	expect.NoError(t, reload(rest+shop))
 	expect.Error(t, reload(teamEntry("rest", url, "drop", "db|shop")+shop), nil, "moving series from rest")
-	expect.NoError(t, reload(strings.ReplaceAll(rest+shop, "}]}", "}, {action: drop, source_labels: [job], regex: noisy}]}")))
+	withFilter := strings.ReplaceAll(rest+shop, "}]}", "}, {action: drop, source_labels: [job], regex: noisy}]}")
+	expect.Error(t, reload(withFilter), nil, "moving series from rest") // shop is newer than the backlog
 }

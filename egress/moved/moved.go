@@ -1,117 +1,149 @@
-// Package moved decides which series of a backlog have moved to another destination. It does no I/O.
+// Package moved decides which series of a backlog a destination sends after the rules have changed. It does no I/O.
 //
-// A backlog is sent with the present relabelling rules, so that an operator can drop series from it. But a destination
-// that takes series from another one may not have their earlier batches: it was added later, or has already passed
-// them. So their former owner still sends those batches, with its former rules. A series has moved if
+// It compares two moments: the one at which a batch was accepted, and the present. What lies between does not count.
 //
-//   - another destination, the taker, began to keep it after the batch;
-//   - the owner stopped keeping it with the same change of the configuration, or with a later one that edits a filter
-//     on the same label; and
-//   - the taker still keeps it, or a destination that has changed since does.
+//   - A destination sends only series that it kept then. The present rules apply to them.
+//   - If the present rules drop such a series, and another destination, the taker, keeps it now but did not then, the
+//     series has moved. It is sent with the rules of its time.
+//   - The series that a destination drops when it gets another account, or when its moved series are skipped, are
+//     given up.
 package moved
 
 import (
+	"maps"
 	"slices"
-
-	"github.com/prometheus/common/model"
 
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Moves are the changes by which series may have left one destination. They never change. A nil pointer has none.
-type Moves struct {
-	own, others []change // in the order of the log
-	takeovers   []change // those of the others that one of own may belong to
-}
+// History has the changes of all destinations, in the order of the log.
+type History []change
 
 type change struct {
-	index         uint64
-	destination   string
-	before, after *Rules // nil keeps nothing
-	present       *Rules
-	labels        []model.LabelName // see changedLabels
+	fsm.Change
+	before, present *Rules // nil if they are not known; before also if the destination was added
+	presentText     string
+	mayHaveGained   bool // present may keep a series that before drops
 }
 
-// mayHandOverTo reports whether the series that c drops may be meant for the destination of another change.
-func (c *change) mayHandOverTo(taker *change) bool {
-	isShared := func(name model.LabelName) bool { return slices.Contains(taker.labels, name) }
-	return c.index == taker.index || c.index > taker.index && slices.ContainsFunc(c.labels, isShared)
+// Read decodes changes that are in the order of the log.
+func Read(all []fsm.Change) History {
+	h, present, decoded := make(History, len(all)), map[string]string{}, map[string]*Rules{}
+	decode := func(text string) *Rules {
+		if decoded[text] == nil {
+			decoded[text] = Decode(text)
+		}
+		return decoded[text]
+	}
+	for i, c := range slices.Backward(all) {
+		if present[c.Destination] == "" {
+			present[c.Destination] = c.After.Rules
+		}
+		now := present[c.Destination]
+		h[i] = change{c, decode(c.Before.Rules), decode(now), now, c.Before.Rules != now && mayKeepMore(decode(c.Before.Rules), decode(now))}
+	}
+	return h
 }
 
-// Find returns the moves from a destination while it had an account, or nil. all is in the order of the log.
-func Find(all []fsm.Change, destination, account string) *Moves {
-	isOwn := func(c fsm.Change) bool {
-		return c.Destination == destination && c.Before.Account == account && c.Before.Rules != "" && !c.IsGivenUp
-	}
-	if !slices.ContainsFunc(all, isOwn) {
-		return nil
-	}
-	m, present := &Moves{}, map[string]*Rules{}
-	for _, c := range slices.Backward(all) {
-		if c.Before.Rules == c.After.Rules {
+// Moves has the parts of the log for which one destination needs more than its present rules. A nil pointer has none.
+type Moves struct{ spans []*Span }
+
+// Span is a part of the log without a change.
+type Span struct {
+	from, end uint64
+	Then      *Rules    // the destination's rules at that time
+	floor     *Rules    // its rules when it last gave up moved series; nil if it has not
+	takers    []*change // of each destination that may be one, the first change since
+}
+
+// Find returns the spans of a destination, or nil. Rules that are not known count as those that followed them.
+func (h History) Find(destination string) *Moves {
+	var (
+		m          Moves
+		own        *change // the first change since, whose former rules are known
+		floor      *Rules
+		hasGivenUp bool
+		others     = map[string]*change{}
+	)
+	for i := range slices.Backward(h) {
+		c := &h[i]
+		if c.Destination != destination {
+			others[c.Destination] = c
+		} else if c.Before.Rules != "" {
+			if !hasGivenUp && (c.IsGivenUp || c.Before.Account != c.After.Account || c.Before.Login != c.After.Login) {
+				if hasGivenUp = true; own != nil {
+					floor = own.before
+				}
+			}
+			if c.before != nil {
+				own = c
+			}
+		}
+		s := &Span{end: c.Index, floor: floor}
+		if i > 0 {
+			s.from = h[i-1].Index
+		}
+		if own == nil || own.Before.Rules == own.presentText || s.from == s.end {
 			continue
 		}
-		next := change{index: c.Index, destination: c.Destination, before: Decode(c.Before.Rules), after: Decode(c.After.Rules)}
-		if present[c.Destination] == nil || c.Destination == "" {
-			present[c.Destination] = next.after
+		s.Then = own.before
+		for _, name := range slices.Sorted(maps.Keys(others)) {
+			mayTake := name != "" && others[name].mayHaveGained && others[name].presentText != own.presentText
+			if mayTake && (floor != nil || !hasGivenUp) { // without a floor, the present rules are the floor
+				s.takers = append(s.takers, others[name])
+			}
 		}
-		next.present = present[c.Destination]
-		next.labels = changedLabels(next.before, next.after)
-		if c.Destination != destination {
-			m.others = append(m.others, next)
-		} else if isOwn(c) && next.before != nil && len(next.after.filters()) > 0 {
-			m.own = append(m.own, next)
-		}
-	}
-	slices.Reverse(m.own)
-	slices.Reverse(m.others)
-	for _, taker := range m.others {
-		isRelated := slices.ContainsFunc(m.own, func(own change) bool { return own.mayHandOverTo(&taker) })
-		if isRelated && mayKeepMore(taker.before, taker.after) {
-			m.takeovers = append(m.takeovers, taker)
+		if own.mayHaveGained || len(s.takers) > 0 {
+			m.spans = append(m.spans, s)
 		}
 	}
-	if len(m.takeovers) == 0 {
+	if len(m.spans) == 0 {
 		return nil
 	}
-	return m
+	return &m
 }
 
-// End returns the index from which no batch has moved series.
+// End returns the index from which the present rules are all that is needed.
 func (m *Moves) End() uint64 {
 	if m == nil {
 		return 0
 	}
-	return m.takeovers[len(m.takeovers)-1].index
+	return m.spans[0].end
 }
 
-// Takers returns the destinations that may have taken series of the batch at an index. A forgotten one has no name.
+// At returns the span of the batch at an index, or nil if the present rules are all that it needs.
+func (m *Moves) At(index uint64) *Span {
+	if m == nil {
+		return nil
+	}
+	for _, s := range m.spans {
+		if s.from <= index && index < s.end {
+			return s
+		}
+	}
+	return nil
+}
+
+// Takers returns the destinations that may have taken series of the batch at an index.
 func (m *Moves) Takers(index uint64) (names []string) {
-	for i := range m.takeovers {
-		if t := &m.takeovers[i]; t.index > index && !slices.Contains(names, t.destination) {
-			names = append(names, t.destination)
+	if s := m.At(index); s != nil {
+		for _, t := range s.takers {
+			names = append(names, t.Destination)
 		}
 	}
 	return names
 }
 
-// Former returns the rules with which a series in the batch at an index is still sent, although the present rules drop
-// it, and its taker. It returns nil if the series has not moved. keeps applies rules to the series.
-func (m *Moves) Former(index uint64, keeps func(*Rules) bool) (former *Rules, taker string) {
-	has := func(r *Rules) bool { return r != nil && keeps(r) }
-	drops := func(c change) bool { return c.index > index && has(c.before) && !has(c.after) }
-	if !slices.ContainsFunc(m.own, drops) { // most series are those of other teams
-		return nil, ""
+// Taker returns the destination to which a series has moved, or "". Then must keep the series, and the present rules
+// must drop it. keeps applies rules to it. If a taker's rules are not known, the series is rather sent.
+func (s *Span) Taker(keeps func(*Rules) bool) string {
+	if s.floor != nil && !keeps(s.floor) {
+		return ""
 	}
-	for i := range m.takeovers {
-		t := &m.takeovers[i]
-		if t.index <= index || !has(t.after) || has(t.before) {
-			continue
-		}
-		own := slices.IndexFunc(m.own, func(c change) bool { return c.mayHandOverTo(t) && drops(c) })
-		if own >= 0 && slices.ContainsFunc(m.others, func(c change) bool { return c.index >= t.index && has(c.present) }) {
-			return m.own[own].before, t.destination
+	for _, t := range s.takers {
+		if (t.present == nil || keeps(t.present)) && (t.before == nil || !keeps(t.before)) {
+			return t.Destination
 		}
 	}
-	return nil, ""
+	return ""
 }

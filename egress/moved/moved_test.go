@@ -65,7 +65,7 @@ func TestWhichBatchesOfAMovedSeriesAreSent(t *testing.T) {
 	}{
 		"a team is added":                 {[]file{{"x": ""}, {"x": noShop, "y": shop}}, 10},
 		"added, and then dropped":         {[]file{{"x": ""}, {"x": "", "y": shop}, {"x": noShop, "y": shop}}, 10},
-		"dropped, and then added":         {[]file{{"x": ""}, {"x": noShop}, {"x": noShop, "y": shop}}, 0},
+		"dropped, and then added":         {[]file{{"x": ""}, {"x": noShop}, {"x": noShop, "y": shop}}, 10},
 		"added with another label":        {[]file{{"x": ""}, {"x": noOrders, "y": shop}}, 10},
 		"between existing destinations":   {[]file{{"x": both, "y": "keep team db"}, {"x": search, "y": "keep team db|shop"}}, 10},
 		"back to the rest, in two steps":  {[]file{{"x": both, "y": noShop}, {"x": both, "y": ""}, {"x": search, "y": ""}}, 10},
@@ -74,22 +74,21 @@ func TestWhichBatchesOfAMovedSeriesAreSent(t *testing.T) {
 		"the taker is removed":            {[]file{{"x": ""}, {"x": noShop, "y": shop}, {"x": noShop}}, 10},
 		"dropped alone":                   {[]file{{"x": "", "y": ""}, {"x": noOrders, "y": ""}}, 0},
 		"dropped everywhere":              {[]file{{"x": "", "y": ""}, {"x": noOrders, "y": noOrders}}, 0},
-		"dropped beside a new mirror":     {[]file{{"x": ""}, {"x": "", "y": ""}, {"x": noOrders, "y": ""}}, 0},
-		"dropped beside a filtering one":  {[]file{{"x": ""}, {"x": "", "y": shop}, {"x": noOrders, "y": shop}}, 0},
+		"dropped beside a new mirror":     {[]file{{"x": ""}, {"x": "", "y": ""}, {"x": noOrders, "y": ""}}, 10},
+		"dropped beside a filtering one":  {[]file{{"x": ""}, {"x": "", "y": shop}, {"x": noOrders, "y": shop}}, 10},
 		"the taker drops it too":          {[]file{{"x": ""}, {"x": noShop, "y": shop}, {"x": noShop, "y": shop + "; " + noOrders}}, 0},
 		"the owner never had it":          {[]file{{"x": noShop}, {"x": "drop team shop|db", "y": "keep team shop|db"}}, 0},
 		"the taker always had it":         {[]file{{"x": "", "y": shop}, {"x": noShop, "y": both}}, 0},
 		"another account with the move":   {[]file{{"x": ""}, {"x": "b: " + noShop, "y": shop}}, 0},
 		"another account after the move":  {[]file{{"x": ""}, {"x": noShop, "y": shop}, {"x": "b: " + noShop, "y": shop}}, 0},
 		"another account between two":     {[]file{{"x": ""}, {"x": "", "y": shop}, {"x": "b: ", "y": shop}, {"x": "b: " + noShop, "y": shop}}, 10},
-		"another account, and back again": {[]file{{"x": ""}, {"x": noShop, "y": shop}, {"x": "b: " + noShop, "y": shop}, {"x": noShop, "y": shop}}, 10},
+		"another account, and back again": {[]file{{"x": ""}, {"x": noShop, "y": shop}, {"x": "b: " + noShop, "y": shop}, {"x": noShop, "y": shop}}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			moves := moved.Find(changesOf(c.files), "x", entryOf(c.files[len(c.files)-1]["x"]).Account)
-			upTo := uint64(0)
+			moves, upTo := moved.Read(changesOf(c.files)).Find("x"), uint64(0)
+			isDropped := !keepsOrdersOfShop(moved.Decode(entryOf(c.files[len(c.files)-1]["x"]).Rules))
 			for index := range moves.End() {
-				if former, _ := moves.Former(index, keepsOrdersOfShop); former != nil {
-					expect.Equal(t, "the former rules keep the series", keepsOrdersOfShop(former), true)
+				if s := moves.At(index); isDropped && s != nil && keepsOrdersOfShop(s.Then) && s.Taker(keepsOrdersOfShop) != "" {
 					upTo = index + 1
 				}
 			}
@@ -102,7 +101,7 @@ func TestWhichBatchesOfAMovedSeriesAreSent(t *testing.T) {
 func TestFurtherFiltersTakeNothing(t *testing.T) {
 	const drop = "; drop job orders"
 	files := []file{{"x": "keep team a", "y": "keep team b", "z": ""}, {"x": "keep team a" + drop, "y": "keep team b" + drop, "z": drop}}
-	expect.Equal(t, "moves", moved.Find(changesOf(files), "x", "a"), nil)
+	expect.Equal(t, "moves", moved.Read(changesOf(files)).Find("x"), nil)
 }
 
 func TestRulesSurviveTheState(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/relabel"
@@ -22,10 +23,16 @@ func Encode(configs []*relabel.Config) string {
 	}
 	text, _ := json.Marshal(configs) // the type has only texts and numbers
 	if len(text) > fsm.RulesBytesMax {
-		return fmt.Sprintf("sha256:%x", sha256.Sum256(text))
+		return Hash(string(text))
 	}
 	return string(text)
 }
+
+// Hash returns what stands for encoded rules while the log does not have them.
+func Hash(text string) string { return fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(text))) }
+
+// IsHash reports whether a text is a result of Hash.
+func IsHash(text string) bool { return strings.HasPrefix(text, "sha256:") }
 
 // Decode is the inverse of Encode. It returns nil for a hash, and for an empty text.
 func Decode(text string) *Rules {
@@ -39,19 +46,6 @@ func Decode(text string) *Rules {
 	return r
 }
 
-// filters returns the rules that drop series. r may be nil.
-func (r *Rules) filters() (list []*relabel.Config) {
-	if r == nil {
-		return nil
-	}
-	for _, c := range r.Configs {
-		if isFilter(c) {
-			list = append(list, c)
-		}
-	}
-	return list
-}
-
 func isFilter(c *relabel.Config) bool {
 	return slices.Contains([]relabel.Action{relabel.Keep, relabel.Drop, relabel.KeepEqual, relabel.DropEqual}, c.Action)
 }
@@ -59,30 +53,16 @@ func isFilter(c *relabel.Config) bool {
 // mayKeepMore reports whether after can keep a series that before drops. It cannot if it only has further filters.
 func mayKeepMore(before, after *Rules) bool {
 	if before == nil || after == nil {
-		return after != nil
+		return true
 	}
-	rest := before.Configs
+	rest, hasFilters := before.Configs, slices.ContainsFunc(before.Configs, isFilter)
 	for _, c := range after.Configs {
 		switch {
 		case len(rest) > 0 && Encode(rest[:1]) == Encode([]*relabel.Config{c}):
 			rest = rest[1:]
 		case !isFilter(c):
-			return len(before.filters()) > 0
+			return hasFilters
 		}
 	}
-	return len(rest) > 0 && len(before.filters()) > 0
-}
-
-// changedLabels returns the labels that are read by the filters which only one of two versions has.
-func changedLabels(a, b *Rules) (names []model.LabelName) {
-	all := slices.Concat(a.filters(), b.filters())
-	for _, c := range all {
-		isSame := func(o *relabel.Config) bool {
-			return o != c && o.Action == c.Action && slices.Equal(o.SourceLabels, c.SourceLabels) && o.Regex.String() == c.Regex.String()
-		}
-		if !slices.ContainsFunc(all, isSame) {
-			names = append(names, c.SourceLabels...)
-		}
-	}
-	return names
+	return len(rest) > 0 && hasFilters
 }

@@ -31,6 +31,8 @@ type Filter struct {
 	Clock        *backlog.Clock
 	// HoldsAged makes the log keep the samples that AgeLimit drops. It is set for a replay of held samples.
 	HoldsAged bool
+	// IsReplay also lets series pass that only the present rules keep, because an operator has asked for these batches.
+	IsReplay bool
 
 	WithoutExemplars, WithoutHistograms, WithoutMetadata bool
 	// WithoutCustomBuckets makes these histograms classic series for any storage, in both protocols.
@@ -166,7 +168,8 @@ func (d *Decoder) MustDecode(b *backlog.Batch) bool {
 // with exemplars: they may be in a series without samples, and must then be moved to the series with the samples.
 func (d *Decoder) mustChange(b *backlog.Batch) bool {
 	to := d.filter.ProtocolFor(b.Protocol)
-	return d.rules != nil || to != b.Protocol || to == wire.V2 && b.Counts.Exemplars > 0 || len(d.cutsFor(b)) > 0
+	hasRules := d.rules != nil || d.filter.Moved.After(b.Index-1).At(b.Index) != nil
+	return hasRules || to != b.Protocol || to == wire.V2 && b.Counts.Exemplars > 0 || len(d.cutsFor(b)) > 0
 }
 
 // Decode decodes a batch and applies the filter; Body returns the result. dropped counts the samples that were removed.
@@ -233,7 +236,7 @@ func (d *Decoder) filterBody(b *backlog.Batch, dropped *Tally) (err error) {
 		return d.replaceBody(raw, b.Protocol)
 	}
 	cuts, moves := d.cutsFor(b), d.filter.Moved.After(b.Index-1)
-	if d.rules != nil && len(cuts) == 0 && moves == nil {
+	if d.rules != nil && len(cuts) == 0 && moves.At(b.Index) == nil {
 		if shared := d.filter.Shared.placeFor(b); shared != nil {
 			return useRelabelled(shared.relabel(d.spare, b, d.rules))
 		}
@@ -251,11 +254,11 @@ func (d *Decoder) filterBody(b *backlog.Batch, dropped *Tally) (err error) {
 		}
 		dropped.Drop(c.reason, gone)
 	}
+	if moves.At(b.Index) != nil {
+		return useRelabelled(d.body.Relabel(d.spare, nil, d.relabelWithMoves(moves, b.Index)))
+	}
 	if d.rules == nil {
 		return nil
-	}
-	if moves != nil {
-		return useRelabelled(d.body.Relabel(d.spare, nil, d.relabelWithMoves(moves, b.Index)))
 	}
 	return useRelabelled(d.rules.relabel(d.spare, &d.body, d.body.LabelValues))
 }

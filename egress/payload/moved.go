@@ -22,7 +22,7 @@ func (m *Moved) Set(moves *moved.Moves) {
 	defer m.mu.Unlock()
 	m.moves = moves
 	maps.DeleteFunc(m.takers, func(taker string, index uint64) bool {
-		return index >= moves.End() || !slices.Contains(moves.Takers(index), taker)
+		return !slices.Contains(moves.Takers(index), taker)
 	})
 }
 
@@ -70,24 +70,29 @@ func (f *formerRules) apply(rules *moved.Rules, in []wire.Label) ([]wire.Label, 
 	return r.applyToCopy(in)
 }
 
-// relabelWithMoves returns a function for wire.Request.Relabel, for the batch at an index. It applies the present rules,
-// and the former ones to a moved series.
+// relabelWithMoves returns a function for wire.Request.Relabel, for the batch at an index. See package moved.
 func (d *Decoder) relabelWithMoves(moves *moved.Moves, index uint64) func([]wire.Label) ([]wire.Label, bool) {
 	if d.former.of != moves {
 		d.former = formerRules{moves, map[*moved.Rules]*relabeller{}}
 	}
+	span := moves.At(index)
 	return func(in []wire.Label) ([]wire.Label, bool) {
-		if out, isKept := d.rules.applyToCopy(in); isKept {
-			return out, true
-		}
-		former, taker := moves.Former(index, func(rules *moved.Rules) bool {
+		keeps := func(rules *moved.Rules) bool {
 			_, isKept := d.former.apply(rules, in)
 			return isKept
-		})
-		if former == nil {
+		}
+		wasKept := keeps(span.Then)
+		if !wasKept && !d.filter.IsReplay {
+			return nil, false
+		}
+		if out, isKept := d.rules.applyToCopy(in); isKept || !wasKept {
+			return out, isKept
+		}
+		taker := span.Taker(keeps)
+		if taker == "" {
 			return nil, false
 		}
 		d.filter.Moved.record(taker, index)
-		return d.former.apply(former, in)
+		return d.former.apply(span.Then, in)
 	}
 }
