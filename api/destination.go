@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/internal/humanize"
 )
 
@@ -31,6 +32,14 @@ type Link struct {
 // WindowAdvice explains the benefit of an out-of-order window for a destination that refuses repeated requests.
 const WindowAdvice = "With an out-of-order window of an hour or more, highlander could regroup the backlog by " +
 	"series, which takes about a tenth of the bytes and sends many scrapes per round trip."
+
+// RegroupAdvice says how a backlog could be regrouped for the destination with this URL.
+func RegroupAdvice(url string) string {
+	if config.IsGrafanaCloud(url) {
+		return "If you have no aggregation rules in Grafana Cloud, set `accepts_repeats: true`. A backlog then takes about a tenth of the bytes."
+	}
+	return WindowAdvice
+}
 
 // ZstdAdvice is the first remedy for a destination with NeedsZstd.
 const ZstdAdvice = "Set `compression: zstd` in the destination and reload, which takes half the bytes or less. " +

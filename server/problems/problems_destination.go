@@ -168,7 +168,7 @@ func (l *Observation) describeSlowDelivery(d egress.Status) api.Problem {
 	}
 	needsWindow, ageAdvice := d.Repeats == egress.RepeatsRefused, unrecognizedAgeAdvice(&d)
 	if needsWindow {
-		p.Action += " " + api.WindowAdvice
+		p.Action += " " + api.RegroupAdvice(d.URL)
 	}
 	if d.NeedsZstd {
 		p.Action = api.ZstdAdvice + " " + p.Action
