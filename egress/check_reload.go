@@ -37,6 +37,11 @@ func (e *Egress) checkReload(next map[string]*target) error {
 		if t := running[name]; t != nil && d.Entry.IsZero() {
 			d.Entry = t.entry
 		}
+		// A warning would come too late: the backlog is gone within seconds.
+		if t, to := running[name], next[name]; t != nil && to != nil && to.HasImportPath() && !t.HasImportPath() {
+			return fmt.Errorf("the new url of %s is not a remote-write path: VictoriaMetrics would confirm its samples "+
+				"without storing them; use /api/v1/write, or restart the node if a gateway accepts remote write there", humanize.Name(name))
+		}
 	}
 	c, aside := r.compare(next, func(*fsm.Destination) bool { return false })
 	for i := range changes {

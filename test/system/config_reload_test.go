@@ -20,6 +20,9 @@ func TestConfigReloadReportsItsOutcome(t *testing.T) {
 	}
 	n.SetDestinations(harness.DestinationAt("lts", storage+"/api/v1/import"))
 	n.WriteConfig()
+	reload(1, "not a remote-write path", "stays in effect")
+	n.SetDestinations(harness.DestinationAt("lts", storage+"/api/v1/write"), harness.DestinationAt("new", storage+"/api/v1/import"))
+	n.WriteConfig()
 	reload(0, "Reloaded", "warning: ", "use /api/v1/write")
 	n.Process.WaitOutput(t, "is not a remote-write path")
 
