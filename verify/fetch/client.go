@@ -227,6 +227,7 @@ func (c *client) doOnce(ctx context.Context, r request) (*http.Response, error) 
 	}
 	c.hasResponded.Store(true)
 	if response.StatusCode == http.StatusOK {
+		response.Body = breakableBody{response.Body}
 		return response, nil
 	}
 	defer response.Body.Close()
@@ -236,6 +237,17 @@ func (c *client) doOnce(ctx context.Context, r request) (*http.Response, error) 
 	}
 	retryAfter, _ := strconv.Atoi(response.Header.Get("Retry-After")) // a date is ignored
 	return nil, &statusError{response.StatusCode, errorText(text), time.Duration(retryAfter) * time.Second}
+}
+
+// breakableBody reports a broken connection or a timeout as errCutOff, so that no decoder blames the content.
+type breakableBody struct{ io.ReadCloser }
+
+func (b breakableBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if err != nil && !errors.Is(err, io.EOF) {
+		err = fmt.Errorf("%w (%w); try again", errCutOff, err)
+	}
+	return n, err
 }
 
 // decompress returns the body of a response, decompressed if it is gzipped.

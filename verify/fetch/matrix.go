@@ -41,7 +41,7 @@ func decodeMatrix(body io.Reader, q Query) ([]compare.Series, error) {
 		err = m.readObject(m.readField)
 	}
 	switch {
-	case errors.Is(err, errTooLarge):
+	case errors.Is(err, errTooLarge), errors.Is(err, errCutOff):
 		return nil, err
 	case m.status == "" && len(m.list) == 0 && !errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, errNoAPI

@@ -175,8 +175,16 @@ func (s *Server) explain(err error) error {
 
 var errNoAPI = errors.New("the response is not from a Prometheus API")
 
-// getData returns the data of a response of Prometheus' API.
+// getData returns the data of a response of Prometheus' API. A response that is cut off is requested once more.
 func getData[T any](ctx context.Context, c *client, path string, query url.Values) (T, error) {
+	data, err := getDataOnce[T](ctx, c, path, query)
+	if errors.Is(err, errCutOff) {
+		return getDataOnce[T](ctx, c, path, query)
+	}
+	return data, err
+}
+
+func getDataOnce[T any](ctx context.Context, c *client, path string, query url.Values) (T, error) {
 	var body struct {
 		Status   string
 		Data     T
@@ -188,7 +196,7 @@ func getData[T any](ctx context.Context, c *client, path string, query url.Value
 	}
 	defer response.Body.Close()
 	err = json.NewDecoder(newLimitedBody(response.Body)).Decode(&body)
-	if errors.Is(err, errTooLarge) {
+	if errors.Is(err, errTooLarge) || errors.Is(err, errCutOff) {
 		return body.Data, err
 	}
 	if err != nil || body.Status != "success" {
