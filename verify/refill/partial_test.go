@@ -223,6 +223,8 @@ func TestWhichRunsArePartial(t *testing.T) {
 
 		"a forgotten source, and a sender":  {named: servers{dead, b}, sizes: known{shop: survivor, lab: single}, group: &shop, want: "partial: 1 []"},
 		"a forgotten source, and a silence": {named: servers{dead, b}, sizes: known{shop: survivor, lab: stopped}, group: &shop, want: "partial: 1 []"},
+		"a renamed single server":           {named: servers{b}, configured: []string{"c", "d", b.URL}, sizes: known{shop: survivor, lab: sending("0", "1")}, want: "whole"},
+		"a forgotten source is omitted":     {named: servers{b}, configured: []string{"a", b.URL}, sizes: known{shop: survivor}, want: "partial: 1 []"},
 		"a replica that never sent":         {named: servers{dead, b}, sizes: known{shop: single, lab: single}, group: &shop, want: "partial: 1 []"},
 		"two URLs of the survivor":          {named: servers{alias, b}, configured: []string{"a", "b"}, sizes: pair, want: "partial: 1 []"},
 		"a spare URL":                       {named: servers{a, alias, b}, sizes: pair, want: "whole"},

@@ -150,9 +150,9 @@ func (op *opener) hasAllSelected(failed int) bool {
 // server of each source that the cluster knows in it, including the silent ones. failed is the number of URLs that were
 // tried in vain.
 //
-// After `source forget`, the survivor of a pair looks like a complete group. So a single server is enough only if no
-// replica was forgotten, and if other groups have a source for each other server, and a silent one for each that
-// has failed.
+// After `source forget`, the survivor of a pair looks like a complete group. So a single server is enough only if other
+// groups have a source for each other server, and a silent one for each that has failed. A server that has failed may
+// also be a forgotten replica.
 func (op *opener) hasAllServers(g *Group, failed int) bool {
 	o := op.options
 	own := o.Known[g.ID()]
@@ -167,5 +167,5 @@ func (op *opener) hasAllServers(g *Group, failed int) bool {
 		sources += len(known.sources())
 		silent += len(known.Silent)
 	}
-	return !own.HasForgottenReplica && silent >= failed && sources >= max(len(o.Servers), len(o.Configured))
+	return (failed == 0 || !own.HasForgottenReplica) && silent >= failed && sources >= max(len(o.Servers), len(o.Configured))
 }
