@@ -161,6 +161,8 @@ type Retained struct {
 	// space. Since is roughly when the first retained entry was accepted, in Unix milliseconds.
 	Bytes uint64
 	Since int64
+	// WaitingSince is roughly when the oldest entry that a backlog needs was accepted, or else the newest entry.
+	WaitingSince int64
 }
 
 // Retained describes the delivered entries that the log keeps so that a replay can send them again. From is the first
@@ -173,8 +175,9 @@ func (f *FSM) Retained() Retained {
 	if r.from == 0 {
 		return Retained{}
 	}
-	found := Retained{Retention: r.Retention, From: r.from, Since: r.marks[0].time}
-	if needed := f.state.lowestLiveCursor() + 1; needed > r.from {
+	needed := f.state.lowestLiveCursor() + 1
+	found := Retained{Retention: r.Retention, From: r.from, Since: r.marks[0].time, WaitingSince: r.markOf(needed).time}
+	if needed > r.from {
 		found.Bytes = r.markOf(needed).bytes - r.marks[0].bytes
 	}
 	return found
