@@ -252,6 +252,8 @@ var causeTexts = map[string]string{
 	"out_of_order":      "refused as out of order",
 	"full":              "dropped to make room",
 	"skipped":           "skipped by an operator",
+
+	fsm.CauseUnconfirmed: "acknowledged, but perhaps too old to be stored",
 }
 
 // CauseText explains the gap's cause in words. A cause without a text of its own is a reason for which samples were

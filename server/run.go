@@ -120,6 +120,7 @@ func (s *Server) lead(ctx context.Context) {
 	}
 	duty("admission", s.ingest.Lead)
 	duty("delivery", s.egress.Lead)
+	duty("unconfirmed backlogs", s.egress.ListUnconfirmed)
 	duty("reports", func(ctx context.Context) error { return s.egress.ReportToCentres(ctx, s.reporter.DescribeSite) })
 	duty("room", s.limiter.RunOnLeader)
 	duty("failover", s.failover.RunOnLeader)
