@@ -2,6 +2,7 @@ package commit_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/highlander-io/highlander/fsm"
@@ -119,4 +121,21 @@ func TestHealthyClusterWithoutAWitnessStoresWhatItReceives(t *testing.T) {
 	log.PackForWitness(func() bool { return false })
 	log.Pack(wire.V1, parts)
 	expect.Equal(t, "the body is unchanged", bytes.Equal(parts[0].Body, rq.Body), true)
+}
+
+func TestBodyOfAWeakerEncoderIsCompressedAnew(t *testing.T) {
+	var series []prompb.TimeSeries
+	ids := make([]string, 20)
+	for i := range 2000 {
+		ids[i%20] = cmp.Or(ids[i%20], fixture.Noise(200))
+		series = append(series, fixture.Series(fmt.Sprint("container_", i/20), 1000, "id", ids[i%20]))
+	}
+	rq := fixture.NewLeader(t).Request("a", series...)
+	raw := expect.Value(snappy.Decode(nil, rq.Body))
+	rq.Body = snappy.Encode(nil, raw) // as Prometheus does
+	expect.NoError(t, rq.Decode())
+	defer rq.Release()
+	body := expect.Value(commit.Cut(rq, true))[0].Body
+	expect.Equal(t, "the body is smaller", len(body) < len(rq.Body), true)
+	expect.Equal(t, "the message is the same", bytes.Equal(expect.Value(snappy.Decode(nil, body)), raw), true)
 }

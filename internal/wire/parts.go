@@ -104,6 +104,18 @@ func (r *Request) Parts(pick []int32, withOthers bool, maxStored int) ([]Part, e
 	return c.parts, nil
 }
 
+// Smallest returns received, which is the Snappy block of the scanned message, or a new block if that is smaller.
+// Prometheus' encoder takes up to half as many bytes more than Compress.
+func (r *Request) Smallest(received []byte) []byte {
+	w := &r.writer
+	giveBack := w.borrowBuffers()
+	defer giveBack()
+	if w.stored = Compress(w.stored, r.raw); len(w.stored) < len(received) {
+		return bytes.Clone(w.stored)
+	}
+	return received
+}
+
 // cutter divides a request into parts, and writes them.
 type cutter struct {
 	r         *Request
