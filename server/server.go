@@ -71,9 +71,7 @@ type Server struct {
 	config   atomic.Pointer[config.Config]
 	logger   *slog.Logger
 	registry *prometheus.Registry
-	// egressMetrics is a part of registry that can be read without the metrics of all groups.
-	egressMetrics *prometheus.Registry
-	cleanups      []cleanup // undo the steps of Open
+	cleanups []cleanup // undo the steps of Open
 
 	dir             *cluster.Dir // has the identity of the node, which `cluster join` changes
 	log             *wal.WAL
@@ -287,8 +285,6 @@ func (s *Server) openDataPath() error {
 		Logger:      s.options.Logger,
 		Registerer:  s.registry,
 	})
-	s.egressMetrics = prometheus.NewRegistry()
-	s.registry.MustRegister(s.egressMetrics) // while it is empty, so that its metrics may come and go
 	destinations := EgressDestinations(c)
 	notes := readNotes(c, destinations, s.options.Now(), s.logger)
 	s.tenantChangedAt = tenantChangedAt(s.state, notes, s.options.Now)
@@ -299,7 +295,7 @@ func (s *Server) openDataPath() error {
 		Node:               egressNode{&s.late},
 		Now:                s.options.Now,
 		Logger:             s.options.Logger,
-		Registerer:         s.egressMetrics,
+		Registerer:         s.registry,
 		Version:            s.options.Version,
 		DeadLetterMaxBytes: int64(c.Storage.DeadLetterMaxBytes),
 		HasLittleRoom:      s.reserve.IsOnlyReserveLeft,

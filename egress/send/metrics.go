@@ -1,6 +1,8 @@
 package send
 
 import (
+	"sync/atomic"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/highlander-io/highlander/egress/client"
@@ -8,12 +10,14 @@ import (
 
 // Metrics has the Prometheus metrics of one destination.
 type Metrics struct {
+	SentBytes atomic.Uint64
+
 	registerer prometheus.Registerer
 	duration   prometheus.Histogram
 	requests   *prometheus.CounterVec
 	retries    prometheus.Counter
 	probes     prometheus.Counter
-	bytes      prometheus.Counter
+	bytes      prometheus.CounterFunc
 	samples    *prometheus.CounterVec
 	exemplars  prometheus.Counter
 	inFlight   prometheus.Gauge
@@ -40,7 +44,6 @@ func NewMetrics(reg prometheus.Registerer, destination string) *Metrics {
 		retries:  prometheus.NewCounter(counter("retries_total", "Failed attempts that are retried after a backoff.")),
 		probes: prometheus.NewCounter(counter("probes_total",
 			"Test requests with samples that are part of delivery, including the search for refused series.")),
-		bytes: prometheus.NewCounter(counter("sent_bytes_total", "Bytes of delivered request bodies, compressed.")),
 		samples: prometheus.NewCounterVec(counter("sent_samples_total",
 			"Samples in delivered requests, by the Content-Encoding of the request."), []string{"encoding"}),
 		exemplars: prometheus.NewCounter(counter("exemplars_dropped_total",
@@ -52,6 +55,8 @@ func NewMetrics(reg prometheus.Registerer, destination string) *Metrics {
 			ConstLabels: prometheus.Labels{"reason": string(client.Other)},
 		}),
 	}
+	m.bytes = prometheus.NewCounterFunc(counter("sent_bytes_total", "Bytes of delivered request bodies, compressed."),
+		func() float64 { return float64(m.SentBytes.Load()) })
 	for o := range client.Cancelled + 1 {
 		m.requests.WithLabelValues(o.String())
 	}
@@ -88,7 +93,7 @@ func (m *Metrics) observeAnswer(a client.Answer, samples uint64, isProbe bool) {
 		m.probes.Inc()
 	}
 	if a.Outcome == client.Delivered {
-		m.bytes.Add(float64(a.Bytes))
+		m.SentBytes.Add(uint64(a.Bytes))
 		m.samples.WithLabelValues(a.Encoding).Add(float64(samples))
 	}
 }

@@ -85,7 +85,8 @@ func (f *Finder) Update() {
 	l := f.observeThisNode(now)
 	own := l.FindOwn()
 	f.reporter.own.Store(problems.NodeReport{
-		Problems: own, Hashes: l.Config.Hashes(), Logins: f.web.LoginHashes(), FullIn: api.FiniteOrNil(l.Disk.TimeToFull),
+		Problems: own, Hashes: f.reporter.hashesOf(l.Config).byKey, Logins: f.web.LoginHashes(),
+		FullIn: api.FiniteOrNil(l.Disk.TimeToFull),
 	})
 	destinations := f.deps.State.Destinations()
 	f.reporter.history.AddPoints(destinations, now)

@@ -103,22 +103,24 @@ func NewReporter(deps Deps) *Reporter {
 // Past returns the backlogs and events that this node remembers.
 func (r *Reporter) Past() problems.Past { return r.history.Read() }
 
-// hashedConfig is a configuration with its hash. The hash is kept because it takes a while to compute, and is needed several times a
-// second.
+// hashedConfig is a configuration with its hashes. They are kept because they take a while to compute, and are needed every second.
 type hashedConfig struct {
 	config *config.Config
 	hash   string
+	byKey  map[string]string // shared, so nobody may change it
 }
 
-// configHash returns the hash of the running configuration.
-func (r *Reporter) configHash() string {
-	running, known := r.deps.Config(), r.hashed.Load()
+// hashesOf returns the hashes of the running configuration.
+func (r *Reporter) hashesOf(running *config.Config) hashedConfig {
+	known := r.hashed.Load()
 	if known.config != running {
-		known = hashedConfig{running, running.Hash()}
+		known = hashedConfig{running, running.Hash(), running.Hashes()}
 		r.hashed.Store(known)
 	}
-	return known.hash
+	return known
 }
+
+func (r *Reporter) configHash() string { return r.hashesOf(r.deps.Config()).hash }
 
 // Status returns the status document. A follower asks the leader for its document. If it gets no answer, it returns its own document,
 // marked as stale. A leader marks its document as stale if no majority confirms that it still leads.

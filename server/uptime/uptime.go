@@ -23,8 +23,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
@@ -41,23 +39,22 @@ const (
 	bytesInterval = 15 * time.Second
 	// finalCommitTimeout bounds the last commits of a leader that stops.
 	finalCommitTimeout = 200 * time.Millisecond
-	sentBytesMetric    = "highlander_egress_sent_bytes_total"
 )
 
 // Deps is what a Recorder needs of the node.
 type Deps struct {
-	State   *fsm.FSM
-	Status  func() []egress.Status
-	Metrics prometheus.Gatherer // has the metrics of egress
-	Commit  func(context.Context, *fsm.HistoryOp) error
-	Now     func() time.Time
-	Logger  *slog.Logger
+	State  *fsm.FSM
+	Status func() []egress.Status
+	Sent   func() map[string]uint64 // bytes so far, by destination
+	Commit func(context.Context, *fsm.HistoryOp) error
+	Now    func() time.Time
+	Logger *slog.Logger
 }
 
 // Recorder records the histories during one leadership.
 type Recorder struct {
 	deps    Deps
-	counter map[string]uint64 // sentBytesMetric at the last look, by destination
+	counter map[string]uint64 // the result of Deps.Sent at the last look
 	records map[string]*record
 }
 
@@ -70,22 +67,7 @@ type record struct {
 
 // NewRecorder returns a recorder that counts the bytes which are sent from now on.
 func NewRecorder(deps Deps) *Recorder {
-	return &Recorder{deps: deps, counter: readSentBytes(deps.Metrics), records: map[string]*record{}}
-}
-
-// readSentBytes returns the value of sentBytesMetric for each destination, which is that metric's first label.
-func readSentBytes(metrics prometheus.Gatherer) map[string]uint64 {
-	sent := map[string]uint64{}
-	families, _ := metrics.Gather() // with an error, it still returns all that it could gather
-	for _, family := range families {
-		if family.GetName() != sentBytesMetric {
-			continue
-		}
-		for _, m := range family.GetMetric() {
-			sent[m.GetLabel()[0].GetValue()] = uint64(m.GetCounter().GetValue())
-		}
-	}
-	return sent
+	return &Recorder{deps: deps, counter: deps.Sent(), records: map[string]*record{}}
 }
 
 // RunOnLeader records until ctx is done. It then tries briefly to commit the sent bytes that are not written yet.
@@ -95,7 +77,7 @@ func (r *Recorder) RunOnLeader(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalCommitTimeout)
 	defer cancel()
-	counter := readSentBytes(r.deps.Metrics)
+	counter := r.deps.Sent()
 	for name, rec := range r.records {
 		r.write(ctx, name, rec, observation{now: r.deps.Now(), sentBytes: r.takeSent(name, counter)}, 0)
 	}
@@ -116,7 +98,7 @@ func (r *Recorder) takeSent(name string, counter map[string]uint64) uint64 {
 // Update looks at the destinations once. It commits the beginning and the end of an outage immediately, and sent bytes
 // after bytesInterval.
 func (r *Recorder) Update(ctx context.Context) {
-	counter, now, records := readSentBytes(r.deps.Metrics), r.deps.Now(), map[string]*record{}
+	counter, now, records := r.deps.Sent(), r.deps.Now(), map[string]*record{}
 	for _, s := range r.deps.Status() {
 		o := observation{now: now, sentBytes: r.takeSent(s.Name, counter)}
 		d, isRegistered := r.deps.State.Destination(s.Name)

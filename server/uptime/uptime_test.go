@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
@@ -25,7 +23,7 @@ type site struct {
 	state    *fsm.FSM
 	now      time.Time
 	status   egress.Status
-	sent     prometheus.Counter
+	sent     uint64
 	recorder *uptime.Recorder
 	unsure   error // what a commit returns although it was applied
 }
@@ -48,15 +46,11 @@ func (s *site) apply(command any) {
 
 // elect makes a new leader, which has not tried the destination yet.
 func (s *site) elect() {
-	registry := prometheus.NewRegistry()
-	s.sent = prometheus.NewCounter(prometheus.CounterOpts{
-		Name: "highlander_egress_sent_bytes_total", ConstLabels: prometheus.Labels{"destination": "lts"},
-	})
-	s.sent.Add(999) // from an earlier leadership of this node
-	registry.MustRegister(s.sent)
+	s.sent = 999 // from an earlier leadership of this node
 	s.status = egress.Status{Name: "lts", Configured: true, Leading: true, State: egress.Up}
 	s.recorder = uptime.NewRecorder(uptime.Deps{
-		State: s.state, Metrics: registry, Logger: slog.New(slog.DiscardHandler), Now: func() time.Time { return s.now },
+		State: s.state, Logger: slog.New(slog.DiscardHandler), Now: func() time.Time { return s.now },
+		Sent:   func() map[string]uint64 { return map[string]uint64{"lts": s.sent} },
 		Status: func() []egress.Status { return []egress.Status{s.status} },
 		Commit: func(_ context.Context, o *fsm.HistoryOp) error { s.apply(o); return s.unsure },
 	})
@@ -75,7 +69,7 @@ func (s *site) fail(d time.Duration) {
 
 func (s *site) deliver(bytes float64) {
 	s.status.State = egress.Up
-	s.sent.Add(bytes)
+	s.sent += uint64(bytes)
 	s.pass(0)
 }
 
