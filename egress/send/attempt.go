@@ -150,7 +150,8 @@ func (s *Sender) sendWithoutHandshake(r *payload.Request, out client.Request) (a
 // sendWithoutHistograms sends an empty request in the place of r. Some gateways fail all empty requests, so after a
 // status that they use, it sends a float sample of r. isTelling is false if r has none.
 func (s *Sender) sendWithoutHistograms(r *payload.Request, out client.Request) (a client.Answer, isTelling bool) {
-	a = s.Client.Send(s.inFlight, withoutSamples(out))
+	out.Body, out.Samples = wire.Compress(nil, nil), 0
+	a = s.Client.Send(s.inFlight, out)
 	if !slices.Contains([]int{http.StatusForbidden, http.StatusInternalServerError, http.StatusBadGateway}, a.Status) {
 		return a, true
 	}
@@ -160,20 +161,11 @@ func (s *Sender) sendWithoutHistograms(r *payload.Request, out client.Request) (
 	return s.Client.Send(s.inFlight, out), true
 }
 
-func withoutSamples(out client.Request) client.Request {
-	out.Body, out.Samples = wire.Compress(nil, nil), 0
-	return out
-}
-
-// askWhoResponds sends an empty request in the place of r. A 500 may be about the empty body, or come from a proxy
-// whose storage returns at any moment. A float sample of r, which no storage misreads, then tells these apart.
+// askWhoResponds sends a request without histograms in the place of r, and records whether its response names a host.
 func (s *Sender) askWhoResponds(r *payload.Request, out client.Request) (a client.Answer, isFailing bool) {
-	a = s.Client.Send(s.inFlight, withoutSamples(out))
-	if a.Status == http.StatusInternalServerError && !a.NamesHost {
-		if out.Body, out.Samples = firstFloatOf(r), 1; out.Body == nil {
-			return a, false
-		}
-		a = s.Client.Send(s.inFlight, out)
+	a, isTelling := s.sendWithoutHistograms(r, out)
+	if !isTelling && !a.NamesHost {
+		return a, false
 	}
 	if verdict.IsFailure(a) && !a.NamesHost {
 		return a, true
