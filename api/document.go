@@ -314,6 +314,8 @@ type DestinationStatus struct {
 	Overtaken *Overtaken `json:"overtaken,omitempty"`
 	// InOrderBecause is the reason why newest_first currently has no effect.
 	InOrderBecause string `json:"in_order_because,omitempty"`
+	// MovedTo has the destinations that have taken over series which are still waiting in this backlog.
+	MovedTo []string `json:"moved_to,omitempty"`
 	// NotTried is true until the leader has seen the outcome of a request. State is then up only because nothing has
 	// failed.
 	NotTried bool `json:"not_tried,omitempty"`

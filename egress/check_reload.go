@@ -151,20 +151,11 @@ func (e *Egress) checkLostMove(ctx context.Context, lost movedBacklog) (refusal 
 			refusal = fmt.Errorf("%[1]s has a backlog of %[2]s with series that have moved to %[3]s, and another tenant, user or "+
 				"URL must not get them: keep these settings until it has delivered that backlog, or let it keep the series again. "+
 				"To drop them, reload with only the new rules, and run `highlander destination skip --moved %[4]s`",
-				humanize.Name(lost.dest.Name), humanize.Duration(age), DescribeTakers(takers), humanize.Arguments(lost.dest.Name))
+				humanize.Name(lost.dest.Name), humanize.Duration(age), humanize.Names(takers), humanize.Arguments(lost.dest.Name))
 		}
 		return false
 	})
 	return cmp.Or(refusal, err)
-}
-
-// DescribeTakers lists the destinations to which series have moved.
-func DescribeTakers(names []string) string {
-	var texts []string
-	for _, name := range names {
-		texts = append(texts, humanize.Name(name))
-	}
-	return humanize.List(texts)
 }
 
 // checkNewNames refuses a new name that misses being a rename only by its rules. Its newer samples would make the storage

@@ -56,7 +56,7 @@ func withMovedSeries(d *egress.Status, p api.Problem) api.Problem {
 	if len(d.MovedTo) > 0 {
 		p.Cause = causeOf("moved", d.Name)
 		p.ActionPerSubject = true
-		p.Detail += fmt.Sprintf(" They include earlier samples of the series that have moved to %s.", egress.DescribeTakers(d.MovedTo))
+		p.Detail += fmt.Sprintf(" They include earlier samples of the series that have moved to %s.", humanize.Names(d.MovedTo))
 		p.Action += fmt.Sprintf(" If the moved series hold up the others, drop them: `highlander destination skip --moved %s`",
 			humanize.Arguments(d.Name))
 	}

@@ -375,7 +375,7 @@ func (r *Reporter) destinationStatus() []api.DestinationStatus {
 		if !told || own.Leading {
 			status = api.DestinationStatus{
 				State: own.State, Since: own.Since.UTC(), Error: own.Error, Backlog: api.Backlog{OldestSeconds: own.Oldest.Seconds()},
-				DeadlineSeconds: own.Deadline.Seconds(), InOrderBecause: own.WhyInOrder,
+				DeadlineSeconds: own.Deadline.Seconds(), InOrderBecause: own.WhyInOrder, MovedTo: own.MovedTo,
 				NotTried: own.IsUntried && own.State == egress.Up, LastDrops: withNewDrops(lastDrops, own.Drops),
 				BytesPerSecond: cmp.Or(own.Speed, status.BytesPerSecond),
 				Link: api.Link{
