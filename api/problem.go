@@ -112,7 +112,6 @@ var traitsByKind = map[string]Traits{
 	"disk_short":               {Phrase: "disk space is low", About: AboutNode, Urgency: 4, Ended: "the log of %s has room again"},
 	"disk_slow":                {Phrase: "disk is slow", About: AboutNode},
 	"elections_frequent":       {Phrase: "frequent elections", About: AboutNode},
-	"feature_level_held":       {Phrase: "feature level is held", About: AboutNode},
 	"fills_limited":            {Phrase: "no memory for fills", About: AboutNode, FoundAfter: 2 * time.Minute},
 	"gap_given_up":             {Phrase: "gap cannot be refilled", About: AboutNode},
 	"group_gap":                {Phrase: "samples are missing", About: AboutGroup},

@@ -29,7 +29,7 @@ groups:
       - alert: HighlanderProblem
         # A destination that was taken out of the configuration counts only while a backlog grows and nothing is delivered.
         expr: |
-          max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="warning",kind!~"destination_behind|destination_unconfigured|feature_level_held|group_gap|destination_gap|gap_given_up|site_silent|verify_findings|verify_overdue"}) > 0
+          max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="warning",kind!~"destination_behind|destination_unconfigured|group_gap|destination_gap|gap_given_up|site_silent|verify_findings|verify_overdue"}) > 0
           or (
             max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="warning",kind="destination_unconfigured"}) > 0
             and on (cluster, namespace, job) (
@@ -44,7 +44,7 @@ groups:
         # for ten minutes. A rolling restart is over before this fires.
         expr: |
           max by (cluster, namespace, job, kind) (
-            max_over_time(highlander_problem{kind!~"destination_behind|destination_unconfigured|feature_level_held|group_gap|destination_gap|gap_given_up|site_silent|verify_findings|verify_overdue"}[10m])
+            max_over_time(highlander_problem{kind!~"destination_behind|destination_unconfigured|group_gap|destination_gap|gap_given_up|site_silent|verify_findings|verify_overdue"}[10m])
           ) > 0
           unless on (cluster, namespace, job, kind)
             last_over_time(ALERTS{alertname=~"HighlanderProblem|HighlanderCriticalProblem",alertstate="firing"}[10m])
@@ -90,7 +90,7 @@ groups:
         # while there is no leader. The second part then keeps the alert, for up to half an hour.
         expr: |
           max by (cluster, namespace, job, tenant, group, kind, severity) (
-            max_over_time(highlander_site_problem{kind!~"destination_unconfigured|feature_level_held"}[2m])
+            max_over_time(highlander_site_problem{kind!~"destination_unconfigured"}[2m])
             or ALERTS{alertname="HighlanderSiteProblem"}
               and on (cluster, namespace, job) last_over_time(highlander_group_silent[30m])
               unless on (cluster, namespace, job) highlander_group_silent

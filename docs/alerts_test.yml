@@ -73,7 +73,6 @@ tests:
       - {series: 'up{job="highlander",instance="n1"}', values: '1x60'}
       - {series: 'highlander_raft_leader{job="highlander",instance="n1"}', values: '1x60'}
       - {series: 'highlander_problem{job="highlander",instance="n1",kind="destination_unconfigured",severity="warning"}', values: '0x10 1x50'}
-      - {series: 'highlander_problem{job="highlander",instance="n1",kind="feature_level_held",severity="warning"}', values: '1x60'}
       - {series: 'highlander_destination_samples_dropped_total{job="highlander",instance="n1",destination="lts",reason="skipped"}', values: '_x19 550x40'}
       - {series: 'highlander_destination_samples_dropped_total{job="highlander",instance="n1",destination="lts",reason="purged"}', values: '0x30 7x30'}
       - {series: 'highlander_destination_samples_dropped_total{job="highlander",instance="n1",destination="lts",reason="relabel"}', values: '0+100x60'}
@@ -521,7 +520,6 @@ tests:
       - {series: 'highlander_group_silent{job="highlander",instance="n1",group="east"}', values: '0x14 stale 0x3 stale _x14 0x25'}
       - {series: 'highlander_site_problem{job="highlander",instance="n1",group="east",kind="node_down",severity="warning"}', values: '1x14 stale 1x3 stale _x14 1x5 stale'}
       - {series: 'highlander_site_problem{job="highlander",instance="n1",group="ended",kind="node_down",severity="warning"}', values: '_x5 1x5 stale'}
-      - {series: 'highlander_site_problem{job="highlander",instance="n1",group="held",kind="feature_level_held",severity="warning"}', values: '1x14 stale'}
     promql_expr_test:
       - expr: sum by (alertname, group) (count_over_time(ALERTS{alertstate="firing"}[29m30s]))
         eval_time: 39m

@@ -57,7 +57,6 @@ var (
 		{api.KindDestinationGap, findDestinationGap},
 		{"destination_unconfigured", findDestinationUnconfigured},
 		{"elections_frequent", findElectionsFrequent},
-		{"feature_level_held", findLevelHeld},
 		{"fills_limited", findFillsLimited},
 		{"gap_given_up", findGapGivenUp},
 		{"group_gap", findGroupGap},
@@ -121,8 +120,6 @@ type Observation struct {
 	Loss datadir.Loss // what the last repair of this node could not save
 	Gaps api.GapList
 
-	Version         string
-	FeatureLevel    uint64
 	SyncTime        time.Duration // usual duration of a sync of this node's log
 	Stalled         time.Duration // how long the present write of that log has been waiting for the disk
 	AwaitingRestart []string      // keys whose new values take effect only with a restart

@@ -10,7 +10,6 @@ import (
 
 	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/cluster"
-	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/internal/humanize"
 	"github.com/highlander-io/highlander/server/admission"
 )
@@ -134,31 +133,6 @@ func findNodeOutdated(l *Observation, report func(api.Problem)) {
 		Text:   fmt.Sprintf("%s rejects writes while %v", l.Self, l.Outdated),
 		Detail: "The backlog is kept.",
 		Action: "Continue the upgrade. Once a majority is upgraded and no older node runs, writes and delivery resume.",
-	})
-}
-
-// findLevelHeld reports a cluster in which all reachable nodes run this version, but cluster.max_feature_level holds it
-// at a lower feature level. A member's Info.FeatureLevel is the highest that it agrees to.
-func findLevelHeld(l *Observation, report func(api.Problem)) {
-	var holders []string
-	for _, m := range l.Members {
-		if m.Reachable && m.Info.Version != l.Version {
-			return
-		}
-		if m.Reachable && m.Info.FeatureLevel >= fsm.BaseLevel && m.Info.FeatureLevel <= l.FeatureLevel {
-			holders = append(holders, m.Name)
-		}
-	}
-	if len(holders) == 0 || l.FeatureLevel >= fsm.FeatureLevel {
-		return
-	}
-	slices.Sort(holders)
-	report(api.Problem{
-		Text: fmt.Sprintf("cluster.max_feature_level of %s holds the cluster at feature level %d; this version has level %d",
-			humanize.List(holders), l.FeatureLevel, fsm.FeatureLevel),
-		Detail: "A rollback is still possible, and the features of the higher levels are off.",
-		Action: "When you no longer need a rollback, remove the key and reload, or remove the flag or " +
-			"HIGHLANDER_CLUSTER_MAX_FEATURE_LEVEL and restart.",
 	})
 }
 

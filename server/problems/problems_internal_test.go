@@ -24,8 +24,7 @@ func healthy() *Observation {
 	c := config.Default()
 	c.Cluster.Join = []string{"n1", "n2", "n3"}
 	l := &Observation{
-		FeatureLevel: fsm.FeatureLevel,
-		Now:          after(3600), Started: began, Self: "n1", Config: &c, Disk: disk.State{TimeToFull: math.Inf(1)}, ConfigFile: "/etc/h.yml",
+		Now: after(3600), Started: began, Self: "n1", Config: &c, Disk: disk.State{TimeToFull: math.Inf(1)}, ConfigFile: "/etc/h.yml",
 		Reports: map[string]NodeReport{},
 	}
 	for _, name := range []string{"n1", "n2", "n3"} {

@@ -92,7 +92,7 @@ func (f *Finder) Update() {
 	f.reporter.history.AddPoints(destinations, now)
 	if l.Leaderless == nil { // a node that is not ready may still be replaying old drops from its log
 		f.drops = f.drops.Update(destinations, now)
-		f.recordFeatureLevel(l.FeatureLevel, now)
+		f.recordFeatureLevel(f.deps.State.FeatureLevel(), now)
 		groups, _ := f.deps.State.LargestGroups(shownBytesMax)
 		f.reporter.flow.Store(f.flow.measure(f.reporter, groups, destinations, now))
 	}
@@ -164,7 +164,7 @@ func (f *Finder) observeThisNode(now time.Time) *problems.Observation {
 		CertificateFaults: f.faults, Contacts: f.deps.Node.Contacts(), AwaitingRestart: f.deps.Reloads.AwaitingRestart(),
 		UnreadableFiles: f.deps.Failover.UnreadableFiles(), AccessFaults: f.deps.Failover.Faults(),
 		SyncTime: f.deps.Log.SyncTime(), Stalled: f.deps.Log.Stalled(), OverriddenPath: f.deps.Reloads.OverriddenPath(),
-		Version: f.deps.Version, FeatureLevel: f.deps.State.FeatureLevel(), Outdated: f.deps.Gate.CheckOutdated(),
+		Outdated: f.deps.Gate.CheckOutdated(),
 		LacksCopyRoom: f.deps.Ingest.LacksCopyRoom(),
 	}
 }
