@@ -11,8 +11,8 @@ import (
 
 // The release with which all scenarios compare this build.
 const (
-	lastRelease       = "1.13.0"
-	lastReleaseCommit = harness.Release1130
+	lastRelease       = "1.14.0"
+	lastReleaseCommit = harness.Release1140
 )
 
 type pairSetup struct {

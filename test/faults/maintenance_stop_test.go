@@ -115,7 +115,7 @@ func TestMaintenanceLetsALeaderWithASlowLinkLeave(t *testing.T) {
 func TestMaintenanceUpgradesAndEnlargesFullLogs(t *testing.T) {
 	r := newDegradedRig(t)
 	for _, n := range r.Nodes {
-		n.Program = harness.ReleaseBinary(t, harness.Release1130)
+		n.Program = harness.ReleaseBinary(t, harness.Release1140)
 	}
 	r.Set("storage", "max_bytes", "16MiB")
 	r.start()

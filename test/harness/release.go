@@ -32,12 +32,13 @@ const (
 	Release1110 = "c6c2a1e"
 	Release1120 = "22c85c9"
 	Release1130 = "fd29545"
+	Release1140 = "baf1ba0"
 )
 
 // Releases lists the commits of all releases, oldest first.
 var Releases = []string{
 	Release010, Release100, Release110, Release120, Release130, Release140, Release150, Release160, Release170,
-	Release180, Release190, Release1100, Release1110, Release1120, Release1130,
+	Release180, Release190, Release1100, Release1110, Release1120, Release1130, Release1140,
 }
 
 // IsSince reports whether a commit is the given release, a later one, or not listed yet.

@@ -15,6 +15,7 @@
 // Since 1.12.0 FillWithWitness has written those of a witness and of a full node that lags behind it: .witness.tar.gz,
 // described by .witness.json, and .lagging.tar.gz.
 // Since 1.13.0 MoveTeam has written one whose rules.json has a team that has just moved: .teams.tar.gz and .teams.json.
+// Since 1.14.0 that move is in the state, and the log has the copy of a postponed sample.
 //
 // A release's .entries has an entry of each kind that its feature level has introduced, with the values of its fields.
 // Level 6 has no kind of its own, so that of 1.5.0 has a batch whose body is in columns.

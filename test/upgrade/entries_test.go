@@ -45,7 +45,7 @@ func TestReleasedEntriesKeepTheirEncoding(t *testing.T) {
 		}
 		expect.Equal(t, fmt.Sprintf("bytes of %T", command), hex.EncodeToString(expect.Value(fsm.Encode(command))), frozen.Entry)
 	}
-	expect.Equal(t, "kinds of levels 1 to 9", len(kinds), 27)
+	expect.Equal(t, "kinds of levels 1 to 10", len(kinds), 30)
 }
 
 func listFields(v reflect.Value, path string, fields map[string]string) {

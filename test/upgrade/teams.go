@@ -10,7 +10,7 @@ import (
 	"github.com/highlander-io/highlander/test/history"
 )
 
-// RemembersRules reports whether a release keeps the former rules of its destinations in rules.json.
+// RemembersRules reports whether a release keeps the former rules of its destinations, in rules.json or in its state.
 func RemembersRules(commit string) bool { return harness.IsSince(commit, harness.Release1130) }
 
 // WithTeams returns the name of the fixture that a release has written by MoveTeam.
@@ -48,6 +48,7 @@ func (s TeamScenario) AddShop() {
 }
 
 // MoveTeam gives a running node a backlog of the teams db and shop, in the middle of which shop is added by a reload.
+// The backlog ends with a scrape of a pair whose `up` = 0 is still postponed.
 func (s TeamScenario) MoveTeam() TeamFixture {
 	var rest, shop []history.Sample
 	at := time.Now()
@@ -67,8 +68,25 @@ func (s TeamScenario) MoveTeam() TeamFixture {
 	s.AddShop()
 	s.Nodes[0].Reload()
 	s.WaitDestination("shop", "to be registered", func(d harness.Destination) bool { return d.Cursor > 0 })
-	time.Sleep(3 * time.Second) // both tenants get the team's samples of the first two seconds
 	write("db", &rest)
 	write("shop", &shop)
-	return TeamFixture{Rest: DigestOf(rest), Shop: DigestOf(shop)}
+	return TeamFixture{Rest: DigestOf(append(rest, s.postponeFailure()...)), Shop: DigestOf(shop)}
+}
+
+// postponeFailure makes the current source of a pair send `up` = 0, which then waits for the standby's next scrape.
+// It returns the samples of the current source.
+func (s TeamScenario) postponeFailure() (current []history.Sample) {
+	scrape := func(source string, ago time.Duration, value float64, want int) history.Sample {
+		up := harness.NewPoint("__name__", "up", "instance", "i", "job", "postponed")
+		up.Time, up.Value = up.Time-ago.Milliseconds(), value
+		status, response := s.Write(s.Nodes[0], "pair", source, up)
+		expect.Equal(s.T, "status of a scrape ("+response+")", status, want)
+		return up.Sample()
+	}
+	for ago := time.Minute; ago > 0; ago -= 15 * time.Second {
+		current = append(current, scrape("a", ago, 1, http.StatusNoContent))
+		scrape("b", ago-7*time.Second, 1, http.StatusAccepted)
+	}
+	s.Nodes[0].WaitMetric("highlander_fill_table_builds_total", func(n float64) bool { return n > 0 })
+	return append(current, scrape("a", 0, 0, http.StatusNoContent))
 }

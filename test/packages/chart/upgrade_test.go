@@ -39,8 +39,8 @@ func running130(t *testing.T, values string) objects {
 
 // With the same image no pod restarts, and nothing changes that Kubernetes holds immutable.
 func TestUpgradeFromTheLastReleaseKeepsThePods(t *testing.T) {
-	const values = "{image: {tag: 1.13.0}, spreadOverMachines: false, extraArgs: [--log.level=debug], persistence: {storageClass: fast}}"
-	released, reusing := loadChartOf(t, harness.Release1130), loadChart(t)
+	const values = "{image: {tag: 1.14.0}, spreadOverMachines: false, extraArgs: [--log.level=debug], persistence: {storageClass: fast}}"
+	released, reusing := loadChartOf(t, harness.Release1140), loadChart(t)
 	old, err := renderChart(released, withRequired(values), nil)
 	expect.NoError(t, err)
 	old = running(t, old)
