@@ -96,7 +96,10 @@ func slowHash(salt string, secrets ...string) string {
 	}
 	text := quotedLine(secrets...)
 	compute, _ := slowHashes.LoadOrStore(hashOf(salt+text), sync.OnceValue(func() string {
-		key, _ := pbkdf2.Key(sha256.New, text, []byte("highlander login "+salt), rounds, 16) // FIPS mode refuses shorter keys
+		key, err := pbkdf2.Key(sha256.New, text, []byte("highlander login "+salt), rounds, 16) // FIPS mode refuses shorter keys
+		if err != nil {
+			panic("BUG: " + err.Error())
+		}
 		return hex.EncodeToString(key[:bytes])
 	}))
 	return compute.(func() string)() //nolint:forcetypeassert // the map has no other values

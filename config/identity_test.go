@@ -2,6 +2,7 @@ package config_test
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -58,4 +59,12 @@ func TestWhatChangesTheIdentityOfADestination(t *testing.T) {
 func TestIdentityIsPartOfTheFormat(t *testing.T) {
 	got := identityOf(t, "url: 'http://lts/push?p=s', headers: {X-Scope-OrgID: a, X-Key: k}, bearer_token: t")
 	expect.Equal(t, "identity", got, config.Identity{Tenant: "6d870e29a1a32d43", Account: "084e2b3463c4be0b", Login: "45d6aee4031baecc"})
+}
+
+func TestTokensDifferInFIPSMode(t *testing.T) {
+	cmd := exec.Command(os.Args[0], "-test.run=^Test(WhatChangesTheIdentityOfADestination|IdentityIsPartOfTheFormat)$")
+	cmd.Env = append(os.Environ(), "GODEBUG=fips140=only")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, out)
+	}
 }
