@@ -123,7 +123,7 @@ func (m *machine) waitVersion(address, version string) {
 }
 
 // The deb is installed, started, reloaded, upgraded, removed and purged. A wrong configuration file fails the reload, and the node goes on.
-// An upgrade keeps configuration and samples, and restarts the nodes. Nothing deletes samples, not even a purge.
+// An upgrade keeps configuration and samples, and restarts the nodes whose configuration is valid. Nothing deletes samples, not even a purge.
 func TestDebInstallUpgradeAndRemove(t *testing.T) {
 	harness.OnlyForRelease(t)
 	log := &history.Log{}
@@ -158,7 +158,15 @@ func TestDebInstallUpgradeAndRemove(t *testing.T) {
 	}
 	m.writeFile(configFile, remote)
 
+	m.writeFile("/etc/default/highlander@b", "HIGHLANDER_CLUSTER_MAX_FEATURE_LEVEL=9\n")
 	m.install(second)
+	m.waitVersion("127.0.0.1:6745", second)
+	m.waitVersion("127.0.0.1:7745", first)
+	said := m.run("sh", "-c", "/var/lib/dpkg/info/highlander.postinst configure 2>&1")
+	if !strings.Contains(said, "expected 10 or more") || !strings.Contains(said, "highlander@b.service still runs the former version") {
+		t.Errorf("the package does not say why a node is not restarted:\n%s", said)
+	}
+	m.run("sh", "-c", "rm /etc/default/highlander@b && systemctl restart highlander@b")
 	m.waitVersion("127.0.0.1:6745", second)
 	m.waitVersion("127.0.0.1:7745", second)
 	if got := m.run("cat", configFile); got != remote {
