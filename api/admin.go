@@ -137,8 +137,14 @@ type Reload struct {
 	Warnings     []string `json:"warnings,omitempty"`
 	NeedsRestart []string `json:"needs_restart,omitempty"` // keys whose new values are not in effect yet
 	// Changed is true if the reload has changed a setting that is in effect. Nodes up to 1.12.0 omit it.
-	Changed *bool    `json:"changed,omitempty"`
-	NewURLs []NewURL `json:"new_urls,omitempty"`
+	Changed *bool `json:"changed,omitempty"`
+	BacklogEffects
+}
+
+// BacklogEffects is what a reload does to waiting samples.
+type BacklogEffects struct {
+	NewURLs []NewURL      `json:"new_urls,omitempty"`
+	Moved   []MovedSeries `json:"moved,omitempty"`
 }
 
 // NewURL is a destination whose URL a reload has changed.

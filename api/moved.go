@@ -18,7 +18,7 @@ func (m MovedSeries) Text() string {
 	if len(m.To) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s still delivers the waiting samples of series that have moved to %s. "+
+	return fmt.Sprintf("%s still delivers any waiting samples of series that have moved to %s. "+
 		"To drop them instead, run `highlander destination skip --moved %s`.",
 		humanize.Name(m.Destination), humanize.Names(m.To), humanize.Arguments(m.Destination))
 }

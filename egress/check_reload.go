@@ -4,15 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"time"
 
-	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress/backlog"
-	"github.com/highlander-io/highlander/egress/client"
-	"github.com/highlander-io/highlander/egress/moved"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/internal/humanize"
 )
@@ -22,54 +18,41 @@ const (
 	transitMax = 5 * time.Second
 	// afterAll is the index of a change that is not committed.
 	afterAll = math.MaxUint64
-
-	needsLevel10 = "needs feature level 10: upgrade all nodes, start those that are down, and remove cluster.max_feature_level"
 )
 
-// checkReload refuses new settings that would drop or strand waiting samples, or that the cluster cannot record yet.
+// checkReload refuses new settings that would drop or strand waiting samples, or that the state has no room for.
 func (e *Egress) checkReload(next map[string]*target) error {
 	if e.options.LacksBacklog {
 		return nil
 	}
-	ctx, r, running := context.Background(), e.readRegistry(), e.currentTargets()
-	changes := e.readChanges(ctx, running)
-	for name, d := range r {
-		if t := running[name]; t != nil && d.Entry.IsZero() {
-			d.Entry = t.entry
+	u := e.readRegistry().compare(next, nil)
+	if err := cmp.Or(checkImportPaths(e.currentTargets(), next), checkCount(u), e.checkHistory(u)); err != nil {
+		return err
+	}
+	for _, lost := range u.findLostMoves(e.options.State.Changes(), next) {
+		if err := e.checkLostMove(context.Background(), lost); err != nil {
+			return err
 		}
-		// A warning would come too late: the backlog is gone within seconds.
-		if t, to := running[name], next[name]; t != nil && to != nil && to.HasImportPath() && !t.HasImportPath() {
+	}
+	return e.checkNewNames(u)
+}
+
+// checkImportPaths refuses a URL at which the backlog would be gone before anybody could read a warning.
+func checkImportPaths(running, next map[string]*target) error {
+	for name, to := range next {
+		if t := running[name]; t != nil && to.HasImportPath() && !t.HasImportPath() {
 			return fmt.Errorf("the new url of %s is not a remote-write path: VictoriaMetrics would confirm its samples "+
 				"without storing them; use /api/v1/write, or restart the node if a gateway accepts remote write there", humanize.Name(name))
 		}
 	}
-	c, aside := r.compare(next, func(*fsm.Destination) bool { return false })
-	for i := range changes {
-		if at := slices.IndexFunc(aside, func(a fsm.Configured) bool { return a.FormerName == changes[i].Destination }); at >= 0 {
-			changes[i].Destination = aside[at].Name
-		}
-	}
-	if err := cmp.Or(checkCount(c, r), e.checkHistory(c, r)); err != nil {
-		return err
-	}
-	if level := e.options.State.FeatureLevel(); level < fsm.Level10 {
-		if what := e.describeRecord(ctx, c, r); what != "" {
-			return fmt.Errorf("%s %s", what, needsLevel10)
-		}
-	}
-	for _, lost := range r.findLostMoves(c, changes, next) {
-		if err := e.checkLostMove(ctx, lost); err != nil {
-			return err
-		}
-	}
-	return e.checkNewNames(c, r)
+	return nil
 }
 
 // checkCount refuses destinations that the state has no room for, because their samples would not be kept.
-func checkCount(c *fsm.Configure, r registry) error {
-	total := len(r)
-	for _, to := range c.Destinations {
-		if r[to.Name] == nil && to.FormerName == "" {
+func checkCount(u *update) error {
+	total := u.count
+	for _, to := range u.Destinations {
+		if u.before[to.Name] == nil {
 			total++
 		}
 	}
@@ -81,68 +64,12 @@ func checkCount(c *fsm.Configure, r registry) error {
 }
 
 // checkHistory refuses changes for which the state would forget an earlier one that a backlog still needs.
-func (e *Egress) checkHistory(c *fsm.Configure, r registry) error {
-	if more := len(r.changesOf(c)); more > 0 && len(e.options.State.Changes())+more > fsm.ChangesMax {
+func (e *Egress) checkHistory(u *update) error {
+	if !e.options.State.HasRoomFor(u.changes()) {
 		return fmt.Errorf("remote_write: %w: %d changes of destinations since the oldest waiting sample: "+
 			"deliver or skip the oldest backlog, or forget a removed destination", fsm.ErrLimit, fsm.ChangesMax)
 	}
 	return nil
-}
-
-// NewURL is a destination whose backlog a reload sends to another URL.
-type NewURL struct {
-	Destination    string
-	URL            string // without credentials
-	WaitingSamples uint64
-	AwaitsLeader   bool // another node leads, and has not recorded this URL yet
-}
-
-// FindNewURLs returns the destinations to which Reload would give another URL.
-func (e *Egress) FindNewURLs(list []Destination) (found []NewURL) {
-	e.mu.Lock()
-	running, isLeading := maps.Clone(e.targets), e.leading
-	e.mu.Unlock()
-	r, next := e.readRegistry(), map[string]*target{}
-	for _, d := range list {
-		next[d.Name] = &target{Destination: d, public: config.RedactURL(d.URL), entry: d.Entry()}
-	}
-	matches := r.match(next)
-	for i := range list {
-		name, url := list[i].Name, config.RedactURL(list[i].URL)
-		if d, t := r[name], running[name]; matches[name] == name && (t == nil && url != d.URL || t != nil && url != t.public) {
-			found = append(found, NewURL{name, client.HideKeys(url), d.Backlog.Samples, !isLeading && d.URL != url})
-		}
-	}
-	return found
-}
-
-// describeRecord returns a part of c that is safe only if the state records it, or "".
-func (e *Egress) describeRecord(ctx context.Context, c *fsm.Configure, r registry) string {
-	changes := r.changesOf(c)
-	for i := range c.Destinations {
-		to := &c.Destinations[i]
-		switch d := r[to.Name]; {
-		case to.FormerName != "":
-			return "renaming " + humanize.Name(to.FormerName)
-		case d == nil:
-		case moved.Read(append(e.additionsAfter(ctx, d, r), changes...)).Find(d.Name).Takers(0) != nil:
-			return "moving series from " + humanize.Name(d.Name) + " to another destination"
-		case d.Entry.Tenant != to.Tenant && e.options.State.Verification(d.Name).Last.Time != 0:
-			return "changing the tenant of " + humanize.Name(d.Name) + ", which has been verified,"
-		}
-	}
-	return ""
-}
-
-// additionsAfter returns the additions of destinations that the backlog of owner precedes. Level 9 has only their times.
-func (e *Egress) additionsAfter(ctx context.Context, owner *fsm.Destination, r registry) (list []fsm.Change) {
-	_, lowest := backlog.Lowest(owner)
-	for _, added := range r {
-		if index := e.findAddition(ctx, owner, added); index > lowest+1 {
-			list = append(list, fsm.Change{Index: index, Destination: added.Name, After: added.Entry})
-		}
-	}
-	return list
 }
 
 func (e *Egress) checkLostMove(ctx context.Context, lost movedBacklog) (refusal error) {
@@ -151,7 +78,7 @@ func (e *Egress) checkLostMove(ctx context.Context, lost movedBacklog) (refusal 
 			refusal = fmt.Errorf("%[1]s has a backlog of %[2]s with series that have moved to %[3]s, and another tenant, user or "+
 				"URL must not get them: keep these settings until it has delivered that backlog, or let it keep the series again. "+
 				"To drop them, reload with only the new rules, and run `highlander destination skip --moved %[4]s`",
-				humanize.Name(lost.dest.Name), humanize.Duration(age), humanize.Names(takers), humanize.Arguments(lost.dest.Name))
+				humanize.Name(lost.name), humanize.Duration(age), humanize.Names(takers), humanize.Arguments(lost.name))
 		}
 		return false
 	})
@@ -160,19 +87,19 @@ func (e *Egress) checkLostMove(ctx context.Context, lost movedBacklog) (refusal 
 
 // checkNewNames refuses a new name that misses being a rename only by its rules. Its newer samples would make the storage
 // refuse the backlog of the former name.
-func (e *Egress) checkNewNames(c *fsm.Configure, r registry) error {
-	for _, name := range slices.Sorted(maps.Keys(r)) {
-		old := r[name]
-		heir := slices.IndexFunc(c.Destinations, func(to fsm.Configured) bool {
-			return r[to.Name] == nil && to.FormerName == "" && to.URL == old.URL && to.Login == old.Entry.Login
+func (e *Egress) checkNewNames(u *update) error {
+	for _, name := range u.Unconfigured {
+		old, _ := e.options.State.Destination(name)
+		heir := slices.IndexFunc(u.Destinations, func(to fsm.Configured) bool {
+			return u.before[to.Name] == nil && to.URL == old.URL && to.Login == old.Entry.Login
 		})
-		if heir < 0 || !slices.Contains(c.Unconfigured, name) {
+		if heir < 0 {
 			continue
 		}
-		if age, _ := e.ageOfBacklog(old); age > transitMax {
+		if age, _ := e.ageOfBacklog(&old); age > transitMax {
 			return fmt.Errorf("%[1]s has a backlog of %[3]s that %[2]s would not get, because their write_relabel_configs differ: "+
 				"rename it in one reload, and change the rules in another",
-				humanize.Name(name), humanize.Name(c.Destinations[heir].Name), humanize.Duration(age))
+				humanize.Name(name), humanize.Name(u.Destinations[heir].Name), humanize.Duration(age))
 		}
 	}
 	return nil

@@ -58,7 +58,8 @@
 //     with it. Its refusal marks no series for the other lanes, and makes no dead letter.
 //   - EGR-16: a sample counts as too old without being sent only below its group's age floor (verdict/age_floor.go). The
 //     log then holds it, and a replay has no age floor.
-//   - EGR-17: from feature level 10 on, no batch is sent with an account, login or rules that the state does not have.
+//   - EGR-17: no batch is sent with an account, login or rules that the state does not have. Except in a replay, a series is
+//     sent only if the destination's rules kept it when its batch was accepted.
 //
 // DECISIONS.md has the reasons.
 package egress

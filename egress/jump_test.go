@@ -175,11 +175,41 @@ func TestWindowTestSendsANewAccountNoSampleOfTheFormerOne(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		began.Store(time.Now().UnixMilli())
 		r.outage(10 * time.Minute)
-		r.to.Headers = map[string]string{"X-Scope-OrgID": "new"}
+		r.to.Headers, r.to.Identity.Account = map[string]string{"X-Scope-OrgID": "new"}, "new"
 		expect.NoError(t, r.e.Reload([]egress.Destination{r.to}))
 		t.Log("the first live sample came after", r.untilLive())
 		r.finishWithAll(t)
 		expect.Equal(t, "requests with samples of the former account", former.Load(), 0)
+	})
+}
+
+// The state forgets the former rules once the backlog is delivered, but the log still has its batches.
+func TestWindowTestSendsNoSampleThatTheFormerRulesDropped(t *testing.T) {
+	run(t, "", func(t *testing.T) {
+		var widened, leaked atomic.Int64
+		r := newRemote(t, week, func(r *remote) {
+			r.to.WriteRelabelConfigs = keepOnly("t[0-9]+_.*9")
+			r.perSecond = 100
+			r.cost = func(w *write) time.Duration { return time.Duration(len(w.samples)) * time.Second / 1500 }
+			r.refuse = func(w *write) *answer {
+				if slices.ContainsFunc(w.samples, func(p point) bool { return p.t < widened.Load() && !strings.HasSuffix(p.series, "9") }) {
+					leaked.Add(1)
+				}
+				return nil
+			}
+		})
+		r.outage(time.Minute)
+		widened.Store(time.Now().UnixMilli())
+		r.to.WriteRelabelConfigs = nil
+		expect.NoError(t, r.e.Reload([]egress.Destination{r.to}))
+		time.Sleep(time.Second)
+		r.runFor(time.Minute)
+		r.outage(10 * time.Minute)
+		r.restart(false)
+		r.untilLive()
+		r.finish(t)
+		expect.Equal(t, "the backlog is overtaken", r.jumps() > 0, true)
+		expect.Equal(t, "requests with dropped samples", leaked.Load(), 0)
 	})
 }
 

@@ -1,9 +1,7 @@
 package egress
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -22,42 +20,39 @@ import (
 // movedSearchBytes bounds the bodies that are decoded to find moved series. Any further batch is assumed to have some.
 const movedSearchBytes = 16 << 20
 
-// movedBacklog is the part of a destination's backlog that has moved series.
+// movedBacklog is a destination's backlog that may have moved series.
 type movedBacklog struct {
+	name  string // dest may still have its former one
 	dest  *fsm.Destination
 	rules []*relabel.Config // the present ones
-	moves *moved.Moves
+	spans moved.Spans
 }
 
-// changesOf returns the changes that a command makes, after all batches.
-func (r registry) changesOf(c *fsm.Configure) (list []fsm.Change) {
-	for i := range c.Destinations {
-		to := &c.Destinations[i]
-		if change, isChange := to.ChangeOf(r[cmp.Or(to.FormerName, to.Name)], afterAll); isChange {
-			list = append(list, change)
-		}
+// history returns the recorded changes, followed by the planned ones, under the names that apply after the update.
+func (u *update) history(recorded, planned []fsm.Change) moved.History {
+	all := slices.Concat(recorded, planned)
+	for i := range recorded {
+		all[i].Destination = u.newName(all[i].Destination)
 	}
-	return list
+	return moved.Read(all)
 }
 
-// findLostMoves returns the moved series that c would give up.
-func (r registry) findLostMoves(c *fsm.Configure, changes []fsm.Change, targets map[string]*target) (lost []movedBacklog) {
+// findLostMoves returns the backlogs whose moved series the update would give up.
+func (u *update) findLostMoves(recorded []fsm.Change, targets map[string]*target) (lost []movedBacklog) {
 	history := sync.OnceValue(func() moved.History {
-		planned := r.changesOf(c)
+		planned := u.changes()
 		for i := range planned { // as if nothing were given up, and as if rules that are not known kept all series
 			p := &planned[i]
-			if p.After.Account, p.After.Login = p.Before.Account, p.Before.Login; moved.IsHash(p.Before.Rules) {
+			p.After.Account, p.After.Login = p.Before.Account, p.Before.Login
+			if moved.IsHash(p.Before.Rules) {
 				p.Before.Rules = moved.Encode(nil)
 			}
 		}
-		return moved.Read(slices.Concat(changes, planned))
+		return u.history(recorded, planned)
 	})
-	for i := range c.Destinations {
-		to := &c.Destinations[i]
-		if d := r[cmp.Or(to.FormerName, to.Name)]; d != nil && givesUpMoves(d, to) {
-			if moves := history().Find(d.Name); moves != nil {
-				lost = append(lost, movedBacklog{d, targets[to.Name].WriteRelabelConfigs, moves})
-			}
+	for _, to := range u.Destinations {
+		if d := u.before[to.Name]; d != nil && givesUpMoves(d, &to) {
+			lost = append(lost, movedBacklog{to.Name, d, targets[to.Name].WriteRelabelConfigs, history().Find(to.Name)})
 		}
 	}
 	return lost
@@ -73,30 +68,54 @@ func givesUpMoves(d *fsm.Destination, to *fsm.Configured) bool {
 // visitMoved calls visit for each waiting batch that has moved series, with their takers, until it returns false.
 func (e *Egress) visitMoved(ctx context.Context, m movedBacklog, visit func(b *backlog.Batch, takers []string) bool) error {
 	dest := m.dest.WithoutReplay()
-	filter := &payload.Filter{Protocol: wire.V2, Relabel: m.rules, Moved: &payload.Moved{}}
-	filter.Moved.Set(m.moves)
+	filter := &payload.Filter{Protocol: wire.V2, Relabel: m.rules, Spans: func() moved.Spans { return m.spans }}
 	decoder, debts, decoded := filter.NewDecoder(), dest.Debts(), 0
 	_, lowest := backlog.Lowest(&dest)
-	for b, err := range e.log.Read(ctx, backlog.Lane{}, lowest, min(m.moves.End()-1, e.options.State.Applied())) {
-		if err != nil {
-			return err
-		}
-		if !b.IsInBacklogs() || b.Counts.Samples() == 0 || len(debts.LanesOwing(b.Group, b.Index, b.Late)) == 0 {
-			continue
-		}
-		takers := m.moves.Takers(b.Index)
-		if len(takers) == 0 {
-			continue
-		}
-		if decoded += len(b.Body); decoded <= movedSearchBytes {
-			decoder.Contents(b)
-			takers = filter.Moved.Takers(b.Index - 1)
-		}
-		if len(takers) > 0 && !visit(b, takers) {
-			break
+	for _, span := range m.spans.MovedAfter(lowest) {
+		after := max(lowest+1, span.From) - 1
+		for b, err := range e.log.Read(ctx, backlog.Lane{}, after, min(span.End-1, e.options.State.Applied())) {
+			if err != nil {
+				return err
+			}
+			if !b.IsInBacklogs() || b.Counts.Samples() == 0 || len(debts.LanesOwing(b.Group, b.Index, b.Late)) == 0 {
+				continue
+			}
+			takers := span.Takers()
+			if decoded += len(b.Body); decoded <= movedSearchBytes {
+				decoder.Contents(b)
+				takers = decoder.Takers()
+			}
+			if len(takers) > 0 && !visit(b, takers) {
+				return nil
+			}
 		}
 	}
 	return nil
+}
+
+// findTakers returns the destinations to which waiting series have moved.
+func (e *Egress) findTakers(ctx context.Context, m movedBacklog) (found []string) {
+	// Reading fails only if the backlog is being delivered or skipped.
+	_ = e.visitMoved(ctx, m, func(b *backlog.Batch, takers []string) bool {
+		found = slices.Compact(slices.Sorted(slices.Values(append(found, takers...))))
+		return len(found) < len(m.spans.At(b.Index).Takers())
+	})
+	return found
+}
+
+// searchNextBacklog finds the moved series for the status. It searches at most one backlog, because it holds up all
+// other changes. The caller holds startStop.
+func (e *Egress) searchNextBacklog(ctx context.Context, destinations []fsm.Destination) {
+	for i := range destinations {
+		d := &destinations[i]
+		m := e.memories[d.Name]
+		if m == nil || m.isSearched || len(m.spans.Load().MovedAfter(0)) == 0 {
+			continue
+		}
+		m.takers.Store(e.findTakers(ctx, movedBacklog{d.Name, d, m.target.WriteRelabelConfigs, m.spans.Load()}))
+		m.isSearched = true
+		return
+	}
 }
 
 // listMovedAsGaps lists the periods of moved series that are given up. They are gaps of the takers, because only their
@@ -119,7 +138,7 @@ func (e *Egress) listMovedAsGaps(ctx context.Context, m movedBacklog, cause stri
 	}
 	if err == nil && len(periods) > 0 {
 		e.options.Logger.Warn("the backlog's samples of series that have moved to another destination are dropped",
-			"destination", m.dest.Name, "reason", cause)
+			"destination", m.name, "reason", cause)
 	}
 	return err
 }
@@ -137,16 +156,13 @@ func (e *Egress) SkipMoved(ctx context.Context, name string) error {
 	if common == nil || common.target == nil || e.quiesced {
 		return errNotDelivering
 	}
-	if e.options.State.FeatureLevel() < fsm.Level10 {
-		return errors.New("skipping moved series " + needsLevel10)
-	}
 	e.haltLanes(cursor.Drop{Log: e.log, Destination: name, To: afterAll, WithReplay: true})
 	dest, _ := e.options.State.Destination(name)
-	moves := moved.Read(e.options.State.Changes()).Find(name)
-	if _, lowest := backlog.Lowest(&dest); lowest+1 >= moves.End() {
+	spans := moved.Read(e.options.State.Changes()).Find(name)
+	if _, lowest := backlog.Lowest(&dest); len(spans.MovedAfter(lowest)) == 0 {
 		return fmt.Errorf("the backlog of %q has no series that have moved to another destination", name)
 	}
-	if err := e.listMovedAsGaps(ctx, movedBacklog{&dest, common.target.WriteRelabelConfigs, moves}, DroppedSkipped); err != nil {
+	if err := e.listMovedAsGaps(ctx, movedBacklog{name, &dest, common.target.WriteRelabelConfigs, spans}, DroppedSkipped); err != nil {
 		return err
 	}
 	return e.raft.Commit(ctx, &fsm.Configure{GiveUp: name, Time: e.options.Now().UnixMilli()})

@@ -4,234 +4,210 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"net/http"
-	"os"
+	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/relabel"
+	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/internal/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-var routedTeams = []string{"team_a", "team_b", "team_c", "team_d"}
-
-// route is an entry of remote_write. Its account is the key of a routes.
-type route struct {
-	name  string
-	teams uint // a bit for each team that it keeps
-	host  int
-}
-
-type routes map[int]route
-
-func (r route) keeps(team int) bool { return r.teams>>team&1 == 1 }
-
-func (file routes) destinations(padding string) (list []egress.Destination) {
-	for account, r := range file {
-		d, id, kept := to(r.name), strconv.Itoa(account), []string{"none" + padding}
-		d.URL += strings.Repeat("/", r.host) // the identity does not cover it, as with a host
-		d.Headers, d.Identity = map[string]string{"X-Place": fmt.Sprint(account, "@", r.host)}, config.Identity{Tenant: id, Account: id, Login: id}
-		d.AcceptsRepeats, d.QueueConfig.MinBackoff, d.QueueConfig.MaxBackoff = config.RepeatsRefused, config.Duration(time.Second), config.Duration(time.Second)
-		for team, name := range routedTeams {
-			if r.keeps(team) {
-				kept = append(kept, name)
-			}
-		}
-		if len(kept) <= len(routedTeams) {
-			rule := relabel.DefaultRelabelConfig
-			rule.Action, rule.SourceLabels, rule.Regex = relabel.Keep, model.LabelNames{"__name__"}, relabel.MustNewRegexp(strings.Join(kept, "|"))
-			d.WriteRelabelConfigs = []*relabel.Config{&rule}
-		}
-		list = append(list, d)
-	}
-	return list
-}
-
-// drawFile returns the file that follows some others. It leaves out changes in which a name means "this storage has moved".
-func drawFile(draw *rand.Rand, files []routes) routes {
-	last := files[len(files)-1]
-	next := maps.Clone(last)
-	edit := func() {
-		for account := range len(next) {
-			if r := next[account]; draw.IntN(2) == 0 {
-				r.teams = draw.UintN(16)
-				next[account] = r
+// storedAt lists the account, place and team of each copy of the samples of a time, such as "0@0:a".
+func (r *router) storedAt(at int64) string {
+	var list []string
+	for s, places := range r.places {
+		for _, place := range places {
+			if s.at == at {
+				list = append(list, fmt.Sprintf("%d@%d:%c", s.account, place, 'a'+s.team))
 			}
 		}
 	}
-	switch draw.IntN(6) {
-	case 0: // a rollback
-		maps.Copy(next, files[draw.IntN(len(files))])
-		for account, r := range next {
-			r.name, r.host = last[account].name, last[account].host
-			next[account] = r
-		}
-	case 1:
-		account := draw.IntN(len(next))
-		r := next[account]
-		r.host++
-		if next[account] = r; draw.IntN(2) == 0 {
-			edit()
-		}
-		return next
-	case 2:
-		next[len(next)] = route{name: fmt.Sprint("n", len(next)), teams: draw.UintN(16)}
-		edit()
-	case 3:
-	default:
-		edit()
-	}
-	renamed := maps.Clone(next)
-	for account, n := range draw.Perm(len(next)) {
-		r := next[account]
-		r.name = fmt.Sprint("n", n)
-		renamed[account] = r
-	}
-	for a, before := range last {
-		for b, after := range renamed {
-			if a != b && before.name == after.name && before.teams == after.teams && before.teams != renamed[a].teams {
-				return next
-			}
-		}
-	}
-	return []routes{next, renamed}[draw.IntN(2)]
+	slices.Sort(list)
+	return strings.Join(list, " ")
 }
 
-func TestRandomFilesNeitherLeakNorLose(t *testing.T) {
-	seeds, _ := strconv.Atoi(os.Getenv("ROUTING_SEEDS"))
-	totals := map[string]int{}
-	for seed := range uint64(max(seeds, 9)) {
-		run(t, fmt.Sprint(seed), func(t *testing.T) { checkRandomFiles(t, seed, totals) })
-	}
-	t.Log(totals)
-}
-
-func checkRandomFiles(t *testing.T, seed uint64, totals map[string]int) {
-	type sample struct {
-		account, team int
-		at            int64
-	}
-	draw, isDown, hosts := rand.New(rand.NewPCG(seed, 1)), map[int]bool{}, map[sample]int{}
-	c := newCluster(t)
-	c.operate(&fsm.ClusterOp{FeatureLevel: fsm.Level10})
-	s := c.newStorage(func(w *write) answer {
-		var account, host int
-		if _, _ = fmt.Sscanf(w.header.Get("X-Place"), "%d@%d", &account, &host); isDown[account] {
-			return answer{status: http.StatusServiceUnavailable}
-		}
-		for _, p := range w.samples {
-			hosts[sample{account, slices.IndexFunc(routedTeams, func(n string) bool { return strings.Contains(p.series, n) }), p.t}] = host
-		}
-		return ok
-	})
-	padding := ""
-	if seed%10 == 9 { // a change does not fit into one command
-		padding = strings.Repeat("x", 70<<10)
-	}
-	files := []routes{{0: {name: "n0", teams: 15}, 1: {name: "n1", teams: draw.UintN(16)}}}
-	e := c.egress(files[0].destinations(padding)...)
-	stop, fileAt := c.lead(e), map[int64]int{}
-	send := func() {
-		fileAt[time.Now().UnixMilli()] = len(files) - 1
-		c.batch("", time.Now().UnixMilli(), routedTeams...)
-		time.Sleep(10 * time.Millisecond)
-	}
-	for range 10 {
-		time.Sleep(7 * time.Second)
-		s.mu.Lock()
-		for account := range 12 {
-			isDown[account] = draw.IntN(4) > 0
-		}
-		s.mu.Unlock()
-		send()
-		time.Sleep(7 * time.Second)
-		next := drawFile(draw, files)
-		if draw.IntN(2) == 0 {
-			c.depose(stop)
-			e = c.egress()
-			expect.NoError(t, e.Load(next.destinations(padding)))
-			stop = c.lead(e)
-		} else if err := e.Reload(next.destinations(padding)); err != nil {
-			expect.Error(t, err, nil, "series that have moved")
-			totals["refused reloads"]++
-			continue
-		}
-		totals["files"]++
-		files = append(files, next)
-		time.Sleep(100 * time.Millisecond)
-		send() // before the rest of a large change is recorded
-	}
-	s.mu.Lock()
-	clear(isDown)
-	s.mu.Unlock()
-	time.Sleep(time.Minute)
-	last := files[len(files)-1]
-	expect.Equal(t, "destinations", len(c.state.Destinations()), len(last))
-	for _, r := range last {
-		c.drained(t, r.name)
-	}
-	stop()
-	gaps, _ := c.state.Gaps()
-	for at, n := range fileAt {
-		isListed := slices.ContainsFunc(gaps, func(g fsm.GapRecord) bool { return g.Cause == fsm.CauseMoved && g.From <= at && at <= g.To })
-		for account := range last {
-			for team := range routedTeams {
-				then, since := files[n], files[n:]
-				host, isStored := hosts[sample{account, team, at}]
-				isMeant := slices.ContainsFunc(since, func(f routes) bool { return f[account].host == host && f[account].keeps(team) })
-				isDropped := slices.ContainsFunc(since, func(f routes) bool {
-					for other, r := range f {
-						if r.keeps(team) && (other == account || !then[other].keeps(team)) {
-							return false
-						}
+func TestWhoGetsABacklog(t *testing.T) {
+	two := routes{{name: "x", teams: teamA}, {name: "y", teams: teamB}}
+	wrong := routes{{name: "x"}, {name: "y", teams: teamA | teamB}}
+	for name, c := range map[string]struct {
+		files   []routes
+		padding int
+		want    string
+	}{
+		"a move is rolled back": {files: []routes{two, wrong, two}, want: "0@0:a 1@0:b"},
+		"a team moves":          {files: []routes{two, wrong}, want: "0@0:a 1@0:b"},
+		"names are exchanged": {
+			files: []routes{{{name: "x", teams: allTeams}, {name: "y", teams: teamB}}, {{name: "y", teams: allTeams}, {name: "x", teams: teamB}}},
+			want:  "0@0:a 0@0:b 0@0:c 0@0:d 1@0:b",
+		},
+		"names are renumbered": {
+			files: []routes{two, {{isRemoved: true}, {name: "x", teams: teamB}, {name: "y", teams: allTeams}}}, want: "1@0:b",
+		},
+		"the first name returns": {
+			files: []routes{two, {{isRemoved: true}, {name: "x", teams: teamB}}, two}, want: "0@0:a 1@0:b",
+		},
+		"an allow-list is widened":  {files: []routes{two, {two[0], {name: "y", teams: teamB | teamC}}}, want: "0@0:a 1@0:b"},
+		"an allow-list is narrowed": {files: []routes{two, {two[0], {name: "y"}}}, want: "0@0:a"},
+		"a change needs several commands": {
+			files: []routes{
+				{{name: "x", teams: teamA | teamD}, {name: "y", teams: teamB}, {name: "z"}},
+				{{name: "x", teams: teamD}, {name: "y", teams: teamB | teamC}, {name: "z", teams: teamA}},
+			},
+			padding: 100 << 10, want: "0@0:a 0@0:d 1@0:b",
+		},
+	} {
+		for _, isReload := range []bool{true, false} {
+			run(t, fmt.Sprint(name, ", by a reload: ", isReload), func(t *testing.T) {
+				padding := strings.Repeat("x", c.padding)
+				r := newRouter(t, c.files[0].destinations(padding))
+				time.Sleep(time.Second)
+				at := r.send()
+				for _, file := range c.files[1:] {
+					if time.Sleep(3 * time.Second); isReload {
+						expect.NoError(t, r.reload(file.destinations(padding)))
+					} else {
+						r.elect(file.destinations(padding), manyRecords)
 					}
-					return true
-				})
-				switch {
-				case isStored && (!then[account].keeps(team) || !isMeant):
-					t.Errorf("leak: account %d gets team %d of file %d at host %d: %v", account, team, n, host, files)
-				case isStored && !last[account].keeps(team):
-					totals["stored, though dropped in the end"]++
-				case isStored:
-					totals["stored"]++
-				case !then[account].keeps(team):
-					totals["not meant"]++
-				case isDropped:
-					totals["dropped by the operator"]++
-				case isListed:
-					totals["in a gap"]++
-				default:
-					t.Errorf("loss: account %d lacks team %d of file %d: %v", account, team, n, files)
+					r.send()
 				}
-			}
+				r.recover(t)
+				expect.Equal(t, "stored", r.storedAt(at), c.want)
+				expect.Equal(t, "gaps", len(r.gapsOfMoves()), 0)
+			})
 		}
 	}
 }
 
-func TestReloadRefusesMoreChangesThanTheStateHolds(t *testing.T) {
-	run(t, "paused", func(t *testing.T) {
-		c := newCluster(t)
-		c.operate(&fsm.ClusterOp{FeatureLevel: fsm.Level10})
-		c.newStorage(func(*write) answer { return answer{status: http.StatusServiceUnavailable} })
-		file := func(teams uint) []egress.Destination { return routes{0: {name: "lts", teams: teams}}.destinations("") }
-		e := c.egress(file(1)...)
-		stop := c.lead(e)
-		time.Sleep(time.Second)
-		c.batch("", 1, "team_a")
-		stop()
-		for i := range uint(fsm.ChangesMax) {
-			to := fsm.Configured{Name: "lts", URL: storageURL, Entry: file(3 - i%2*2)[0].Entry()}
-			c.operate(&fsm.Configure{Destinations: []fsm.Configured{to}})
-		}
-		expect.Error(t, e.Reload(file(3)), fsm.ErrLimit, "1024 changes")
-		expect.NoError(t, e.Reload(file(1)))
+func TestTeamThatStaysAtTheFormerHostDoesNotReachTheNewOne(t *testing.T) {
+	before, vendor := route{name: "lts", teams: teamA | teamB}, route{name: "lts", teams: teamA, host: 1, place: 1}
+	staying := route{name: "team", teams: teamB}
+	run(t, "in the same account", func(t *testing.T) {
+		r := newRouter(t, routes{before}.destinations(""))
+		at := r.send()
+		time.Sleep(time.Minute)
+		expect.NoError(t, r.reload([]egress.Destination{vendor.destination(0, ""), staying.destination(0, "")}))
+		r.recover(t)
+		expect.Equal(t, "stored", r.storedAt(at), "0@0:a 0@0:b")
 	})
+	run(t, "in an account of its own", func(t *testing.T) {
+		r, next := newRouter(t, routes{before}.destinations("")), routes{vendor, staying}.destinations("")
+		at := r.send()
+		time.Sleep(time.Minute)
+		expect.Error(t, r.reload(next), nil, "series that have moved to team")
+		r.elect(next, manyRecords)
+		r.recover(t)
+		expect.Equal(t, "stored", r.storedAt(at), "0@1:a")
+		expect.Equal(t, "gaps", len(r.gapsOfMoves()), 1)
+	})
+}
+
+func TestMetricThatBecomesImportantIsSentOnce(t *testing.T) {
+	run(t, "", func(t *testing.T) {
+		file := func(important uint) []egress.Destination {
+			first, rest := route{name: "important", teams: important}, route{name: "rest", teams: allTeams &^ important}
+			return []egress.Destination{first.destination(0, ""), rest.destination(0, "")}
+		}
+		r := newRouter(t, file(teamA))
+		at := r.send()
+		expect.NoError(t, r.reload(file(teamA|teamB)))
+		r.recover(t)
+		expect.Equal(t, "stored", r.storedAt(at), "0@0:a 0@0:b 0@0:c 0@0:d")
+	})
+}
+
+// The backlog is larger than what is searched for moved series.
+func TestUserCanBeReplacedAfterASharedRuleWasExtended(t *testing.T) {
+	file := func(dropped, user string) []egress.Destination {
+		list := routes{{name: "x", teams: teamA}, {name: "y", teams: teamB}}.destinations("")
+		for i := range list {
+			list[i].WriteRelabelConfigs = append(list[i].WriteRelabelConfigs, filterByName(relabel.Drop, dropped))
+			list[i].Identity = config.Identity{Account: user + list[i].Name, Login: user + list[i].Name}
+		}
+		return list
+	}
+	noise := make([]byte, 100<<10)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
+	bulky := expect.Value((&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
+		Labels: labelsOf(fmt.Sprintf("%x", noise)), Samples: []prompb.Sample{{Timestamp: 1}},
+	}}}).Marshal())
+	run(t, "", func(t *testing.T) {
+		r := newRouter(t, file("noise", "revoked"))
+		at := r.send()
+		for range 100 {
+			r.raw("", bulky, wire.V1)
+		}
+		time.Sleep(time.Minute)
+		expect.NoError(t, r.reload(file("noise|more", "revoked")), r.reload(file("noise|more", "new")))
+		r.elect(file("noise|more", "newer"), manyRecords)
+		r.recover(t)
+		expect.Equal(t, "stored", r.storedAt(at), "0@0:a 1@0:b")
+		expect.Equal(t, "gaps", len(r.gapsOfMoves()), 0)
+	})
+}
+
+func TestEditsOfASharedAllowListNeedLittleMemory(t *testing.T) {
+	expect.Slow(t)
+	liveHeap := func() int64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+	file := func(edit int) (list []egress.Destination) {
+		metrics := slices.Concat(names(fmt.Sprint("edit", edit), 1), names("node_metric_.*_total", 300), routedTeams)
+		for account := range 24 {
+			d := route{name: fmt.Sprint("team", account), teams: 1 << (account % 4)}.destination(account, fmt.Sprint(account))
+			d.WriteRelabelConfigs = append(d.WriteRelabelConfigs, filterByName(relabel.Keep, strings.Join(metrics, "|")))
+			list = append(list, d)
+		}
+		return list
+	}
+	run(t, "", func(t *testing.T) {
+		r := newRouter(t, file(0))
+		time.Sleep(time.Second)
+		before := liveHeap()
+		for edit := range 3 {
+			r.send()
+			expect.NoError(t, r.reload(file(1+edit)))
+			time.Sleep(5 * time.Second)
+		}
+		grown := liveHeap() - before
+		t.Logf("the live heap has grown by %d MiB", grown>>20)
+		expect.Equal(t, "it has grown by under 50 MiB", grown < 50<<20, true)
+		r.recover(t)
+		expect.Equal(t, "samples", len(slices.Collect(maps.Keys(r.places))), 3*24)
+	})
+}
+
+func TestOnlyChangesThatABacklogNeedsCountTowardsTheLimit(t *testing.T) {
+	file := func(teams uint) []egress.Destination { return routes{{name: "lts", teams: teams}}.destinations("") }
+	for _, isDelivered := range []bool{false, true} {
+		run(t, fmt.Sprint("delivered: ", isDelivered), func(t *testing.T) {
+			r := newRouter(t, file(teamA))
+			r.operate(&fsm.Retention{Duration: week.Milliseconds(), MaxBytes: 1 << 30, Time: time.Now().UnixMilli()})
+			r.send()
+			r.stop()
+			for i := range uint(fsm.ChangesMax) {
+				to := fsm.Configured{Name: "lts", URL: storageURL, Entry: file(teamA | teamB*(1-i%2))[0].Entry()}
+				r.operate(&fsm.Configure{Destinations: []fsm.Configured{to}})
+			}
+			r.send()
+			if r.elect(file(teamA), manyRecords); isDelivered {
+				r.recover(t)
+				expect.Equal(t, "changes for a replay", len(r.state.Changes()), fsm.ChangesMax)
+				expect.NoError(t, r.reload(file(teamB)))
+			} else {
+				expect.Error(t, r.reload(file(teamB)), fsm.ErrLimit, "1024 changes")
+				expect.NoError(t, r.reload(file(teamA)))
+			}
+		})
+	}
 }

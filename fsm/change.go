@@ -77,6 +77,20 @@ func (s *state) forgetPassedChanges() {
 	s.renames = slices.DeleteFunc(s.renames, func(r rename) bool { return r.index <= passed })
 }
 
+// HasRoomFor reports whether the state can add changes without forgetting one that a backlog needs. Those that only a
+// replay needs do not count.
+func (f *FSM) HasRoomFor(more []Change) bool {
+	f.mu.RLock()
+	list, passed := changes(slices.Clone(f.state.changes)), f.state.lowestLiveCursor()
+	f.mu.RUnlock()
+	needed := func() int {
+		return len(slices.DeleteFunc(slices.Clone(list), func(c Change) bool { return c.Index <= passed }))
+	}
+	want := needed() + len(more)
+	list.add(more...)
+	return needed() == want
+}
+
 // Changes returns the changes of all destinations that still matter, in the order of the log.
 func (f *FSM) Changes() []Change {
 	f.mu.RLock()

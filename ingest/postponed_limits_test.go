@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
-	"github.com/highlander-io/highlander/ingest"
 	"github.com/highlander-io/highlander/internal/wire"
 	"github.com/highlander-io/highlander/test/expect"
 )
@@ -145,20 +144,4 @@ func TestFlappingTargetsRarelyMoveTheHold(t *testing.T) {
 		}
 		expect.Equal(c, "entries that move the hold", len(c.ofKind(fsm.KindSettled)), 3)
 	})
-}
-
-func TestPostponedSamplesHoldNothingAtLevel9(t *testing.T) {
-	t.Parallel()
-	runAtLevel(t, fsm.Level9, 1, func(c *cluster) {
-		s := c.newPostponingSite()
-		waiting := s.countWaiting()
-		s.growLog(8)
-		s.idle(20 * time.Second)
-		expect.Equal(c, "the log is held from", s.HeldFrom(), math.MaxUint64)
-		expect.Equal(c, "waiting failures", s.countWaiting(), waiting)
-		expect.Equal(c, "entries of level 10", len(c.ofKind(fsm.KindSettled)), 0)
-
-		c.commit(&fsm.ClusterOp{FeatureLevel: fsm.Level10})
-		s.finish()
-	}, func(o *ingest.Options) { o.Policy.Fill = true })
 }

@@ -150,6 +150,34 @@ func TestMovedSeriesThatHoldUpTheOthersCanBeSkipped(t *testing.T) {
 	expect.Equal(t, "gaps", n.gapsAt("noisy", "skipped"), 1)
 }
 
+func TestReloadAndStatusNameTheSeriesThatHaveMoved(t *testing.T) {
+	t.Parallel()
+	url := newStorage(t).URL
+	n := withTeamsBacklog(t, url)
+	reload := func(regex string, teams ...string) string {
+		file := "remote_write:\n" + teamEntry("rest", url, "drop", regex)
+		for _, team := range teams {
+			file += teamEntry(team, url, "keep", team)
+		}
+		n.configure(file)
+		var result api.Reload
+		_, text := n.admin(http.MethodPost, api.ReloadPath, struct{}{})
+		expect.NoError(t, json.Unmarshal([]byte(text), &result))
+		return fmt.Sprint(result.Moved)
+	}
+	awaitStatus := func(want string) {
+		n.eventually("the status to name "+want, func() bool { return fmt.Sprint(n.destination("rest").MovedTo) == want })
+	}
+	expect.Equal(t, "a team without samples", reload("db|idle", "idle"), "[]")
+	expect.Equal(t, "two teams", reload("db|shop|noisy", "shop", "noisy"), "[{rest [noisy shop]}]")
+	awaitStatus("[noisy shop]")
+	expect.Equal(t, "one is rolled back", reload("db|shop", "shop"), "[{rest [shop]}]")
+	awaitStatus("[shop]")
+	n.admin(http.MethodPost, "/v1/destination", map[string]string{"op": api.OpSkipMoved, "name": "rest"})
+	awaitStatus("[]")
+	expect.Equal(t, "after the skip", reload("db|shop", "shop"), "[]")
+}
+
 func TestNewNameWithOtherRulesWaitsForTheBacklog(t *testing.T) {
 	t.Parallel()
 	url := newStorage(t).URL
@@ -162,27 +190,4 @@ func TestNewNameWithOtherRulesWaitsForTheBacklog(t *testing.T) {
 	expect.Error(t, reload("db|noisy"), nil, "rename it in one reload, and change the rules in another")
 	expect.NoError(t, reload("db"), reload("db|noisy"))
 	expect.Equal(t, "backlog", n.destination("shared").Backlog.Samples, 4)
-}
-
-func TestLevel9RefusesAReloadThatNeedsARecord(t *testing.T) {
-	t.Parallel()
-	const head = "cluster: {max_feature_level: 9}\nremote_write:\n"
-	url := newStorage(t).URL
-	rest := teamEntry("rest", url, "drop", "db")
-	n := start(t, head+rest)
-	reload := func(file string) error {
-		n.configure(head + file)
-		return n.Reload()
-	}
-	shop := teamEntry("shop", url, "keep", "shop")
-	expect.Error(t, reload(teamEntry("rest", url, "drop", "db|shop")+shop), nil, "moving series from rest to another destination needs feature level 10")
-	expect.Error(t, reload(strings.Replace(rest, "name: rest", "name: shared", 1)), nil, "renaming rest needs feature level 10")
-	expect.NoError(t, reload(teamEntry("rest", url, "drop", "db|noisy")), reload(rest))
-
-	n.admin(http.MethodPost, "/v1/destination", map[string]string{"op": "pause", "name": "rest"})
-	n.writeTeams("shop")
-	expect.NoError(t, reload(rest+shop))
-	expect.Error(t, reload(teamEntry("rest", url, "drop", "db|shop")+shop), nil, "moving series from rest")
-	withFilter := strings.ReplaceAll(rest+shop, "}]}", "}, {action: drop, source_labels: [job], regex: noisy}]}")
-	expect.Error(t, reload(withFilter), nil, "moving series from rest") // shop is newer than the backlog
 }

@@ -34,10 +34,10 @@ type reloader struct {
 	wanted      config.Storage         // has the limit of the log as it is configured, which may depend on the disk
 	failed      periodic.Latest[error] // error of the last reload; nil if it succeeded, or if there was none
 	succeededAt periodic.Latest[time.Time]
-	pending     periodic.Latest[[]string]     // keys whose values in the file are not in force
-	warnings    periodic.Latest[[]string]     // of the last successful reload
-	newURLs     periodic.Latest[[]api.NewURL] // of the last successful reload
-	overridden  periodic.Latest[string]       // see Options.findOverriddenPath
+	pending     periodic.Latest[[]string]           // keys whose values in the file are not in force
+	warnings    periodic.Latest[[]string]           // of the last successful reload
+	effects     periodic.Latest[api.BacklogEffects] // of the last successful reload
+	overridden  periodic.Latest[string]             // see Options.findOverriddenPath
 }
 
 // Reload reads the configuration file again and puts it into force. A bad file changes nothing: the last good one stays, and the error says
@@ -83,9 +83,20 @@ func (r *reloader) serveReload(w http.ResponseWriter, _ *http.Request) {
 		return
 	}
 	api.Respond(w, http.StatusOK, api.Reload{
-		File: r.options.ConfigFile, Warnings: r.warnings.Load(), NeedsRestart: r.AwaitingRestart(), NewURLs: r.newURLs.Load(),
+		File: r.options.ConfigFile, Warnings: r.warnings.Load(), NeedsRestart: r.AwaitingRestart(), BacklogEffects: r.effects.Load(),
 		Changed: new(!reflect.DeepEqual(before, r.config.Load())), // the hash omits secrets and this node's own keys
 	})
+}
+
+func (r *reloader) previewBacklogs(destinations []egress.Destination) (effects api.BacklogEffects) {
+	newURLs, moves := r.egress.Preview(context.Background(), destinations)
+	for _, change := range newURLs {
+		effects.NewURLs = append(effects.NewURLs, api.NewURL(change))
+	}
+	for _, move := range moves {
+		effects.Moved = append(effects.Moved, api.MovedSeries(move))
+	}
+	return effects
 }
 
 func (r *reloader) reload() error {
@@ -117,14 +128,11 @@ func (r *reloader) reload() error {
 		return err
 	}
 	destinations := EgressDestinations(&next)
-	var newURLs []api.NewURL
-	for _, change := range r.egress.FindNewURLs(destinations) { // before the backlog starts to drain
-		newURLs = append(newURLs, api.NewURL(change))
-	}
+	effects := r.previewBacklogs(destinations) // before they start to drain
 	if err := r.egress.Reload(destinations); err != nil {
 		return err
 	}
-	r.newURLs.Store(newURLs)
+	r.effects.Store(effects)
 	running := applicableConfig(r.config.Load(), next)
 	running.Storage.MaxBytes = limit
 	r.ingest.Reload(ingestOptions(&running))

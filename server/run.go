@@ -99,9 +99,6 @@ func (s *Server) lead(ctx context.Context) {
 	if !s.upkeep.awaitBaseLevel(ctx) {
 		return
 	}
-	if members := s.node.Nodes(); areAllReachable(members) { // a restart may have changed the destinations too
-		_ = s.upkeep.raiseFeatureLevel(ctx, members) // upkeep tries again
-	}
 	s.gate.Update() // this node has just applied the whole log, so earlier results may be out of date
 	retainer := s.retainer()
 	if s.state.Retained().From == 0 { // until the first retention is committed, refused samples are not held

@@ -279,6 +279,9 @@ func reloadConfig(c *invocation) error {
 		for _, change := range result.NewURLs {
 			c.say("%s", describeNewURL(change))
 		}
+		for _, move := range result.Moved {
+			c.say("%s", move.Text())
+		}
 	})
 	if err == nil && len(result.NeedsRestart) > 0 {
 		return errPrinted

@@ -15,6 +15,7 @@ import (
 	"io"
 	"iter"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/highlander-io/highlander/fsm"
@@ -234,9 +235,9 @@ func (b *Batch) IsReplayedBy(r *fsm.Replay, destination string) bool {
 func (l Log) Delivered(ctx context.Context, destination string, after, limit uint64) iter.Seq2[*Batch, error] {
 	return func(yield func(*Batch, error) bool) {
 		after := max(after, l.Entries.First())
-		for move := range l.cursorMoves(ctx, after) {
+		for move := range l.cursorMoves(ctx, destination, after) {
 			isOfAllGroups := len(move.Deferred) == 0 && (move.Lane.IsCommon() || move.Lane.Purpose == fsm.OfOvertaken)
-			if move.Destination != destination || move.Delivered == 0 || !isOfAllGroups {
+			if move.Delivered == 0 || !isOfAllGroups {
 				continue
 			}
 			for b, err := range l.Read(ctx, Lane{}, max(move.From, after), min(move.To, limit)) {
@@ -251,26 +252,32 @@ func (l Log) Delivered(ctx context.Context, destination string, after, limit uin
 	}
 }
 
-// cursorMoves iterates over the cursor commands after an index, until the log ends or cannot be read.
-func (l Log) cursorMoves(ctx context.Context, after uint64) iter.Seq[*fsm.CursorMove] {
+// cursorMoves iterates over a destination's cursor commands after an index, until the log ends or cannot be read. It
+// cuts off the part of a range that precedes a change of the destination: the former rules have filtered it, and the
+// state may have forgotten them.
+func (l Log) cursorMoves(ctx context.Context, destination string, after uint64) iter.Seq[*fsm.CursorMove] {
 	return func(yield func(*fsm.CursorMove) bool) {
 		entries := l.Entries.Reader(after + 1)
 		defer entries.Close()
+		var changedAt uint64
 		for end := l.State.Applied(); ctx.Err() == nil; {
 			index, entry, err := entries.Next(end)
 			if err != nil {
 				return
 			}
-			if kind, _ := fsm.PeekKind(entry); kind != fsm.KindCursor {
+			if kind, _ := fsm.PeekKind(entry); kind != fsm.KindCursor && kind != fsm.KindConfigure {
 				continue
 			}
-			_, command, _ := fsm.Decode(entry)
-			move, isMove := command.(*fsm.CursorMove)
-			if !isMove {
-				continue
-			}
-			if move.Destination = l.State.PresentName(move.Destination, index); !yield(move) {
-				return
+			switch _, command, _ := fsm.Decode(entry); c := command.(type) {
+			case *fsm.Configure:
+				if slices.ContainsFunc(c.Destinations, func(to fsm.Configured) bool { return to.Name == destination }) {
+					changedAt = index
+				}
+			case *fsm.CursorMove:
+				c.From = max(c.From, changedAt)
+				if l.State.PresentName(c.Destination, index) == destination && !yield(c) {
+					return
+				}
 			}
 		}
 	}

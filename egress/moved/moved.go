@@ -10,6 +10,7 @@
 package moved
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -22,46 +23,46 @@ type History []change
 type change struct {
 	fsm.Change
 	before, present *Rules // nil if they are not known; before also if the destination was added
-	presentText     string
-	mayHaveGained   bool // present may keep a series that before drops
 }
 
 // Read decodes changes that are in the order of the log.
 func Read(all []fsm.Change) History {
-	h, present, decoded := make(History, len(all)), map[string]string{}, map[string]*Rules{}
+	rules, decoded := compiled{}, map[string]*Rules{}
 	decode := func(text string) *Rules {
 		if decoded[text] == nil {
-			decoded[text] = Decode(text)
+			decoded[text] = rules.decode(text)
 		}
 		return decoded[text]
 	}
+	h, present := make(History, len(all)), map[string]string{}
 	for i, c := range slices.Backward(all) {
-		if present[c.Destination] == "" {
-			present[c.Destination] = c.After.Rules
-		}
-		now := present[c.Destination]
-		h[i] = change{c, decode(c.Before.Rules), decode(now), now, c.Before.Rules != now && mayKeepMore(decode(c.Before.Rules), decode(now))}
+		present[c.Destination] = cmp.Or(present[c.Destination], c.After.Rules)
+		h[i] = change{c, decode(c.Before.Rules), decode(present[c.Destination])}
 	}
 	return h
 }
 
-// Moves has the parts of the log for which one destination needs more than its present rules. A nil pointer has none.
-type Moves struct{ spans []*Span }
-
-// Span is a part of the log without a change.
-type Span struct {
-	from, end uint64
-	Then      *Rules    // the destination's rules at that time
-	floor     *Rules    // its rules when it last gave up moved series; nil if it has not
-	takers    []*change // of each destination that may be one, the first change since
+func (c *change) givesUp() bool {
+	return c.IsGivenUp || c.Before.Account != c.After.Account || c.Before.Login != c.After.Login
 }
 
-// Find returns the spans of a destination, or nil. Rules that are not known count as those that followed them.
-func (h History) Find(destination string) *Moves {
+// Spans are the parts of the log for which one destination needs more than its present rules, in the order of the log.
+type Spans []*Span
+
+// Span is a part of the log in which no destination has changed.
+type Span struct {
+	From, End uint64 // it has the batches from From on, and below End
+	Then      *Rules // the destination's rules at that time
+
+	remaining *Rules    // keeps the series that were not given up; nil if none were
+	takers    []*change // the first change after the span of each destination that may be a taker
+}
+
+// Find returns the spans of a destination. Rules that are not known count as those that followed them.
+func (h History) Find(destination string) (spans Spans) {
 	var (
-		m          Moves
-		own        *change // the first change since, whose former rules are known
-		floor      *Rules
+		own        *change // the first change after the span whose former rules are known
+		remaining  *Rules
 		hasGivenUp bool
 		others     = map[string]*change{}
 	)
@@ -70,74 +71,70 @@ func (h History) Find(destination string) *Moves {
 		if c.Destination != destination {
 			others[c.Destination] = c
 		} else if c.Before.Rules != "" {
-			if !hasGivenUp && (c.IsGivenUp || c.Before.Account != c.After.Account || c.Before.Login != c.After.Login) {
-				if hasGivenUp = true; own != nil {
-					floor = own.before
-				}
+			if c.givesUp() && !hasGivenUp && own != nil {
+				remaining = own.before
 			}
+			hasGivenUp = hasGivenUp || c.givesUp()
 			if c.before != nil {
 				own = c
 			}
 		}
-		s := &Span{end: c.Index, floor: floor}
+		s := &Span{End: c.Index, remaining: remaining}
 		if i > 0 {
-			s.from = h[i-1].Index
+			s.From = h[i-1].Index
 		}
-		if own == nil || own.Before.Rules == own.presentText || s.from == s.end {
+		if own == nil || s.From == s.End {
 			continue
 		}
 		s.Then = own.before
-		for _, name := range slices.Sorted(maps.Keys(others)) {
-			mayTake := name != "" && others[name].mayHaveGained && others[name].presentText != own.presentText
-			if mayTake && (floor != nil || !hasGivenUp) { // without a floor, the present rules are the floor
-				s.takers = append(s.takers, others[name])
-			}
+		if !hasGivenUp || remaining != nil { // otherwise it has given up all that it drops now
+			s.findTakers(own.present, others)
 		}
-		if own.mayHaveGained || len(s.takers) > 0 {
-			m.spans = append(m.spans, s)
+		if len(s.takers) > 0 || s.Then.mayDrop(own.present) {
+			spans = append(spans, s)
 		}
 	}
-	if len(m.spans) == 0 {
-		return nil
-	}
-	return &m
+	slices.Reverse(spans)
+	return spans
 }
 
-// End returns the index from which the present rules are all that is needed.
-func (m *Moves) End() uint64 {
-	if m == nil {
-		return 0
+// findTakers omits the destinations whose rules show that no series can have moved to them. An edit of a rule that all
+// teams share moves nothing, and a large backlog could not be searched to show that.
+func (s *Span) findTakers(present *Rules, others map[string]*change) {
+	for _, name := range slices.Sorted(maps.Keys(others)) {
+		t := others[name]
+		isForgotten := name == ""
+		if !isForgotten && present.mayDrop(s.Then, s.remaining, t.present) && t.before.mayDrop(s.Then, t.present) {
+			s.takers = append(s.takers, t)
+		}
 	}
-	return m.spans[0].end
 }
 
 // At returns the span of the batch at an index, or nil if the present rules are all that it needs.
-func (m *Moves) At(index uint64) *Span {
-	if m == nil {
-		return nil
-	}
-	for _, s := range m.spans {
-		if s.from <= index && index < s.end {
-			return s
-		}
+func (spans Spans) At(index uint64) *Span {
+	if i := slices.IndexFunc(spans, func(s *Span) bool { return s.From <= index && index < s.End }); i >= 0 {
+		return spans[i]
 	}
 	return nil
 }
 
-// Takers returns the destinations that may have taken series of the batch at an index.
-func (m *Moves) Takers(index uint64) (names []string) {
-	if s := m.At(index); s != nil {
-		for _, t := range s.takers {
-			names = append(names, t.Destination)
-		}
+// MovedAfter returns the spans in which a batch after an index may have moved series.
+func (spans Spans) MovedAfter(index uint64) Spans {
+	return slices.DeleteFunc(slices.Clone(spans), func(s *Span) bool { return len(s.takers) == 0 || s.End <= index+1 })
+}
+
+// Takers returns the destinations to which series of the span may have moved.
+func (s *Span) Takers() (names []string) {
+	for _, t := range s.takers {
+		names = append(names, t.Destination)
 	}
 	return names
 }
 
 // Taker returns the destination to which a series has moved, or "". Then must keep the series, and the present rules
-// must drop it. keeps applies rules to it. If a taker's rules are not known, the series is rather sent.
+// must drop it. keeps applies rules to it. If a taker's rules are not known, the series counts as moved.
 func (s *Span) Taker(keeps func(*Rules) bool) string {
-	if s.floor != nil && !keeps(s.floor) {
+	if s.remaining != nil && !keeps(s.remaining) {
 		return ""
 	}
 	for _, t := range s.takers {

@@ -85,10 +85,10 @@ func TestWhichBatchesOfAMovedSeriesAreSent(t *testing.T) {
 		"another account, and back again": {[]file{{"x": ""}, {"x": noShop, "y": shop}, {"x": "b: " + noShop, "y": shop}, {"x": noShop, "y": shop}}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			moves, upTo := moved.Read(changesOf(c.files)).Find("x"), uint64(0)
+			spans, upTo := moved.Read(changesOf(c.files)).Find("x"), uint64(0)
 			isDropped := !keepsOrdersOfShop(moved.Decode(entryOf(c.files[len(c.files)-1]["x"]).Rules))
-			for index := range moves.End() {
-				if s := moves.At(index); isDropped && s != nil && keepsOrdersOfShop(s.Then) && s.Taker(keepsOrdersOfShop) != "" {
+			for index := range uint64(10 * len(c.files)) {
+				if s := spans.At(index); isDropped && s != nil && keepsOrdersOfShop(s.Then) && s.Taker(keepsOrdersOfShop) != "" {
 					upTo = index + 1
 				}
 			}
@@ -97,11 +97,25 @@ func TestWhichBatchesOfAMovedSeriesAreSent(t *testing.T) {
 	}
 }
 
-// Each taker's rules would otherwise be applied to the backlog of all the others.
-func TestFurtherFiltersTakeNothing(t *testing.T) {
-	const drop = "; drop job orders"
-	files := []file{{"x": "keep team a", "y": "keep team b", "z": ""}, {"x": "keep team a" + drop, "y": "keep team b" + drop, "z": drop}}
-	expect.Equal(t, "moves", moved.Read(changesOf(files)).Find("x"), nil)
+// A large backlog is not searched to its end, so whatever may have moved counts as moved there.
+func TestWhichEditsMayMoveSeries(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, after string // shared by both teams
+		mayMove       bool
+	}{
+		"a further filter":          {"", "; drop job orders", false},
+		"a longer list to drop":     {"; drop job a", "; drop job a|b", false},
+		"another list to keep":      {"; keep job a|b", "; keep job b|c", false},
+		"after labels have changed": {"; labeldrop - pod; drop job a", "; labeldrop - pod; drop job a|b", false},
+		"after other labels have":   {"; labeldrop - TEAM; drop job a", "; labeldrop - TEAM; drop job a|b", true},
+		"lists of their own":        {"; keep job TEAM1", "; keep job TEAM2", true},
+	} {
+		fileWith := func(shared string) file {
+			return file{"x": strings.ReplaceAll("keep team TEAM"+shared, "TEAM", "x"), "y": strings.ReplaceAll("keep team TEAM"+shared, "TEAM", "y")}
+		}
+		spans := moved.Read(changesOf([]file{fileWith(c.before), fileWith(c.after)})).Find("x")
+		expect.Equal(t, name, len(spans.MovedAfter(0)) > 0, c.mayMove)
+	}
 }
 
 func TestRulesSurviveTheState(t *testing.T) {

@@ -14,7 +14,16 @@ import (
 )
 
 // Rules are the write_relabel_configs of a destination at some time.
-type Rules struct{ Configs []*relabel.Config }
+type Rules struct {
+	Configs []*relabel.Config
+	filters []filter
+}
+
+// filter is a rule that drops series. Equal filters drop the same series.
+type filter struct {
+	rule  *relabel.Config
+	after string // the rules that change labels before it
+}
 
 // Encode returns rules for fsm.Entry.Rules. Of rules that are too long for the log, it returns only a hash.
 func Encode(configs []*relabel.Config) string {
@@ -35,34 +44,40 @@ func Hash(text string) string { return fmt.Sprintf("sha256:%x", sha256.Sum256([]
 func IsHash(text string) bool { return strings.HasPrefix(text, "sha256:") }
 
 // Decode is the inverse of Encode. It returns nil for a hash, and for an empty text.
-func Decode(text string) *Rules {
-	r := &Rules{}
-	if json.Unmarshal([]byte(text), &r.Configs) != nil || slices.Contains(r.Configs, nil) {
+func Decode(text string) *Rules { return compiled{}.decode(text) }
+
+// compiled has single rules by their text. Teams often share a long allow-list, whose regex takes megabytes.
+type compiled map[string]*relabel.Config
+
+func (known compiled) decode(text string) *Rules {
+	var list []json.RawMessage
+	if json.Unmarshal([]byte(text), &list) != nil {
 		return nil
 	}
-	for _, c := range r.Configs {
-		c.NameValidationScheme = model.UTF8Validation
+	r, edits := &Rules{}, ""
+	for _, rule := range list {
+		c := known[string(rule)]
+		if c == nil {
+			if json.Unmarshal(rule, &c) != nil || c == nil {
+				return nil
+			}
+			c.NameValidationScheme = model.UTF8Validation
+			known[string(rule)] = c
+		}
+		r.Configs = append(r.Configs, c)
+		if slices.Contains([]relabel.Action{relabel.Keep, relabel.Drop, relabel.KeepEqual, relabel.DropEqual}, c.Action) {
+			r.filters = append(r.filters, filter{c, edits})
+		} else {
+			edits += string(rule)
+		}
 	}
 	return r
 }
 
-func isFilter(c *relabel.Config) bool {
-	return slices.Contains([]relabel.Action{relabel.Keep, relabel.Drop, relabel.KeepEqual, relabel.DropEqual}, c.Action)
-}
-
-// mayKeepMore reports whether after can keep a series that before drops. It cannot if it only has further filters.
-func mayKeepMore(before, after *Rules) bool {
-	if before == nil || after == nil {
-		return true
-	}
-	rest, hasFilters := before.Configs, slices.ContainsFunc(before.Configs, isFilter)
-	for _, c := range after.Configs {
-		switch {
-		case len(rest) > 0 && Encode(rest[:1]) == Encode([]*relabel.Config{c}):
-			rest = rest[1:]
-		case !isFilter(c):
-			return hasFilters
-		}
-	}
-	return len(rest) > 0 && hasFilters
+// mayDrop reports whether r can drop a series that all the others keep. It cannot if each of its filters is also one of
+// theirs. Rules that are nil are unknown. All must come from the same compiled.
+func (r *Rules) mayDrop(others ...*Rules) bool {
+	return r == nil || slices.ContainsFunc(r.filters, func(f filter) bool {
+		return !slices.ContainsFunc(others, func(o *Rules) bool { return o != nil && slices.Contains(o.filters, f) })
+	})
 }

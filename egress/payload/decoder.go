@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/relabel"
 
 	"github.com/highlander-io/highlander/egress/backlog"
+	"github.com/highlander-io/highlander/egress/moved"
 	"github.com/highlander-io/highlander/egress/profile"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/internal/wire"
@@ -25,9 +26,9 @@ type Filter struct {
 	V2RefusedFor atomic.Pointer[string]
 	Profile      *profile.Profile // nil: nothing is known about the storage
 	Relabel      []*relabel.Config
-	Moved        *Moved        // may be nil
-	Shared       *SharedScans  // may be nil
-	AgeLimit     time.Duration // zero: none
+	Spans        func() moved.Spans // may be nil
+	Shared       *SharedScans       // may be nil
+	AgeLimit     time.Duration      // zero: none
 	Clock        *backlog.Clock
 	// HoldsAged makes the log keep the samples that AgeLimit drops. It is set for a replay of held samples.
 	HoldsAged bool
@@ -168,7 +169,7 @@ func (d *Decoder) MustDecode(b *backlog.Batch) bool {
 // with exemplars: they may be in a series without samples, and must then be moved to the series with the samples.
 func (d *Decoder) mustChange(b *backlog.Batch) bool {
 	to := d.filter.ProtocolFor(b.Protocol)
-	hasRules := d.rules != nil || d.filter.Moved.After(b.Index-1).At(b.Index) != nil
+	hasRules := d.rules != nil || d.filter.spanOf(b) != nil
 	return hasRules || to != b.Protocol || to == wire.V2 && b.Counts.Exemplars > 0 || len(d.cutsFor(b)) > 0
 }
 
@@ -235,8 +236,9 @@ func (d *Decoder) filterBody(b *backlog.Batch, dropped *Tally) (err error) {
 		dropped.Drop(DroppedRelabel, gone)
 		return d.replaceBody(raw, b.Protocol)
 	}
-	cuts, moves := d.cutsFor(b), d.filter.Moved.After(b.Index-1)
-	if d.rules != nil && len(cuts) == 0 && moves.At(b.Index) == nil {
+	cuts, span := d.cutsFor(b), d.filter.spanOf(b)
+	d.former.startBatch(span)
+	if d.rules != nil && len(cuts) == 0 && span == nil {
 		if shared := d.filter.Shared.placeFor(b); shared != nil {
 			return useRelabelled(shared.relabel(d.spare, b, d.rules))
 		}
@@ -254,8 +256,8 @@ func (d *Decoder) filterBody(b *backlog.Batch, dropped *Tally) (err error) {
 		}
 		dropped.Drop(c.reason, gone)
 	}
-	if moves.At(b.Index) != nil {
-		return useRelabelled(d.body.Relabel(d.spare, nil, d.relabelWithMoves(moves, b.Index)))
+	if span != nil {
+		return useRelabelled(d.body.Relabel(d.spare, nil, d.relabelInSpan))
 	}
 	if d.rules == nil {
 		return nil

@@ -36,6 +36,6 @@
 //   - SWO-4: a switchover holds the log for a limited time, whatever its source sends, and only briefly while that may stop writes. After
 //     that, a new leader takes the old source's newest sample as the cutoff of all series.
 //   - SWO-5: a request that waits for a backfill, for a table or for a standby holds no decoded body.
-//   - SWO-6: from fsm.Level10 on, the log keeps the copy of a postponed sample until it has the sample or a replacement.
+//   - SWO-6: the log keeps the copy of a postponed sample until it has the sample or a replacement.
 //     Only a hold that stays at one of its limits is abandoned, and that is counted.
 package merge

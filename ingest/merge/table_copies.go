@@ -9,9 +9,8 @@ import (
 	"github.com/highlander-io/highlander/internal/periodic"
 )
 
-// From fsm.Level10 on, the copies of a group's postponed samples hold the log. The group's upkeep moves that hold on as
-// the samples are settled, and settles them early if the hold reaches a limit. watchHolds ends a hold that no upkeep
-// ends.
+// The copies of a group's postponed samples hold the log. The group's upkeep moves that hold on as the samples are
+// settled, and settles them early if the hold reaches a limit. watchHolds ends a hold that no upkeep ends.
 
 const (
 	// Where targets flap or pods are replaced, samples are postponed all the time. So a hold within its limits is
@@ -24,9 +23,6 @@ const (
 	// holdPatienceMax is how long any hold can stay at one of its limits.
 	holdPatienceMax = 15 * time.Minute
 )
-
-// copiesHoldLog reports whether the cluster's feature level lets copies of postponed samples hold the log.
-func (f *tables) copiesHoldLog() bool { return f.deps.State.FeatureLevel() >= fsm.Level10 }
 
 // releaseCopies is one step of moving the group's hold. Samples whose copies are below its limit are settled first,
 // without further evidence, and even if writes are rejected: they were accepted long ago. It reports whether more of

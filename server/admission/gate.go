@@ -34,7 +34,7 @@ var (
 	// ErrStopping is the reason to reject writes after Stop.
 	ErrStopping      = cluster.ErrStopped
 	errNoDestination = errors.New("no destination is registered: configure remote_write")
-	errBelowLevel    = errors.New("the leader has not raised the cluster to feature level 9 yet; if this lasts, upgrade the leader")
+	errBelowLevel    = errors.New("the leader has not raised the cluster to feature level 10 yet; if this lasts, upgrade the leader")
 	errUnregistered  = errors.New("the destinations of remote_write are not registered yet; try again")
 	errTakingOver    = errors.New("this node has just become the leader")
 )

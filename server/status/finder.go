@@ -164,7 +164,7 @@ func (f *Finder) observeThisNode(now time.Time) *problems.Observation {
 		CertificateFaults: f.faults, Contacts: f.deps.Node.Contacts(), AwaitingRestart: f.deps.Reloads.AwaitingRestart(),
 		UnreadableFiles: f.deps.Failover.UnreadableFiles(), AccessFaults: f.deps.Failover.Faults(),
 		SyncTime: f.deps.Log.SyncTime(), Stalled: f.deps.Log.Stalled(), OverriddenPath: f.deps.Reloads.OverriddenPath(),
-		Outdated: f.deps.Gate.CheckOutdated(),
+		Outdated:      f.deps.Gate.CheckOutdated(),
 		LacksCopyRoom: f.deps.Ingest.LacksCopyRoom(),
 	}
 }

@@ -17,8 +17,8 @@ import (
 )
 
 // A site is a group whose current source is another highlander. Only the leader sees that, in the User-Agent of the
-// site's requests, and a silent site sends none. So the leader records the fact in the replicated state. For a group
-// without a record, as below fsm.Level10, a node relies on its file and on the leader's view.
+// site's requests, and a silent site sends none. So the leader records the fact in the replicated state. Releases up to
+// 1.13.0 kept it only in each node's file.
 
 const (
 	siteSender   = "highlander"
@@ -27,18 +27,15 @@ const (
 	reportsInterval = 20 * time.Second
 )
 
-// isSite decides by the current source's last request if one is known, then by known, and last by the leader's view.
-// No request is known if none has arrived since all nodes were restarted.
+// isSite decides by the current source's last request if one is known, and otherwise by known. No request is known if
+// none has arrived since all nodes were restarted.
 func (g observedGroup) isSite(known map[fsm.GroupID]bool) bool {
 	for i := range g.Sources {
 		if s := &g.Sources[i]; s.Name == g.Current && s.Sender != "" {
 			return s.Sender == siteSender
 		}
 	}
-	if isSite, isKnown := known[fsm.GroupID{Tenant: g.Tenant, Name: g.Name}]; isKnown {
-		return isSite
-	}
-	return g.Site
+	return known[fsm.GroupID{Tenant: g.Tenant, Name: g.Name}]
 }
 
 // knownSites returns the records of the state, and the sites in this node's file that have no record.
@@ -126,7 +123,7 @@ func (r *Reporter) rememberSites(ctx context.Context) {
 		}
 		view, saved := r.view.Load().groups, r.saved.Load()
 		sites, reports := updateSites(r.knownSites(), view, exists), map[fsm.GroupID]*api.SiteReport{}
-		if r.deps.Node.IsLeader() && r.deps.State.FeatureLevel() >= fsm.Level10 {
+		if r.deps.Node.IsLeader() {
 			_ = r.recordSites(ctx, sites) // the next tick tries again
 		}
 		for id := range sites {

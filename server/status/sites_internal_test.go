@@ -21,7 +21,6 @@ func TestWhichGroupsAreRememberedAsSites(t *testing.T) {
 		wasSite, hasStopped, forgotten, isSite bool
 	}{
 		"a highlander sends":               {view: view{east: sentBy("highlander", false)}, isSite: true},
-		"a new node learns from a leader":  {view: view{east: {Name: "east", Site: true}}, isSite: true},
 		"the leader runs an older release": {view: view{east: {Name: "east"}}, wasSite: true, isSite: true},
 		"no view has arrived":              {wasSite: true, isSite: true},
 		"nobody knows the sender":          {view: view{east: {Name: "east"}}},

@@ -4,17 +4,24 @@ package mutations
 var ofWorlds = []mutation{
 	{
 		name:     "a new name with another login gets the former backlog",
-		file:     "egress/configure.go",
-		old:      "isSameLogin := entry.Login == old.Entry.Login",
-		new:      "isSameLogin := true",
+		file:     "egress/match.go",
+		old:      "return t.public == d.URL && t.entry.Login == d.Entry.Login",
+		new:      "return t.public == d.URL",
 		caughtBy: worldsFrom(9502031, "not meant for it"),
 	},
 	{
 		name:     "a reload gives the backlog of a new team another account",
 		file:     "egress/moved_backlog.go",
-		old:      "if d == nil || d.Entry.Account == to.Account {",
-		new:      "if true {",
+		old:      "d != nil && givesUpMoves(d, &to) {",
+		new:      "d != nil && false {",
 		caughtBy: worldsFrom(9501069, "does not arrive"),
+	},
+	{
+		name:     "a destination sends a backlog that only its present rules keep",
+		file:     "egress/payload/moved.go",
+		old:      "if !wasKept && !d.filter.IsReplay {",
+		new:      "if false {",
+		caughtBy: worldsFrom(9501069, "not meant for it"),
 	},
 	{
 		name:     "the two forms of a histogram are sent in concurrent parts",

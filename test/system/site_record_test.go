@@ -18,11 +18,14 @@ func awaitSitesFile(t *testing.T, n *harness.Node) {
 	})
 }
 
-// The site's only request arrives at level 9, so its record must come from the file. In the end, no node has that file.
+// The site's only request arrives under 1.13.0, so its record must come from the file. In the end, no node has that file.
 func TestNewLeaderWithAnEmptyDiskReportsASilentSite(t *testing.T) {
 	t.Parallel()
 	centre := harness.NewCluster(t, 3, harness.DestinationAt("lts", "http://"+harness.Address(harness.FreePort())))
-	centre.Set("cluster", "max_feature_level", 9).Start().WaitReady()
+	for _, n := range centre.Nodes {
+		n.Program = harness.ReleaseBinary(t, harness.Release1130)
+	}
+	centre.Start().WaitReady()
 	writeAsSite(t, centre.Leader(), "once", "site", time.Now().Add(-time.Hour))
 	harness.WriteTo(t, centre.Leader().WriteURL()+"?highlander_group=pair&highlander_source=a", harness.NewPoint("__name__", "up"))
 	for _, n := range centre.Nodes {
@@ -30,7 +33,10 @@ func TestNewLeaderWithAnEmptyDiskReportsASilentSite(t *testing.T) {
 	}
 	centre.Kill()
 
-	centre.Set("cluster", "max_feature_level", 10).Start().WaitReady()
+	for _, n := range centre.Nodes {
+		n.Program = ""
+	}
+	centre.Start().WaitReady()
 	records := func(n *harness.Node) int {
 		return strings.Count(n.Must("wal", "dump", "--output", "json"), `"kind":"site"`)
 	}

@@ -12,7 +12,7 @@ import (
 
 const compactEncoding = "highlander-compact"
 
-// runInBothDirections runs a test with this build and each of the last two releases, in either order.
+// runInBothDirections runs a test with this build and each of rollingReleases, in either order.
 func runInBothDirections(t *testing.T, test func(t *testing.T, from, to string)) {
 	t.Parallel()
 	for commit := range rollingReleases {

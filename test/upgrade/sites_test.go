@@ -14,7 +14,7 @@ import (
 func TestListOfSitesIsReadByAnotherRelease(t *testing.T) {
 	runInBothDirections(t, func(t *testing.T, from, to string) {
 		centre := harness.NewNode(t, "centre", harness.DestinationAt("lts", "http://"+harness.Address(harness.FreePort())))
-		centre.Program, centre.Args = from, []string{"--cluster.max-feature-level=9"} // or a release could not follow
+		centre.Program = from
 		url := centre.Start().WaitReady().WriteURL() + "?highlander_group=east&highlander_source=site"
 		site := harness.NewNode(t, "east", harness.DestinationAt("central", url)).Start().WaitReady()
 		harness.WriteTo(t, site.WriteURL(), podsOf("pod", 1)...)

@@ -21,33 +21,42 @@ type TeamFixture struct {
 	Rest, Shop Digest // the samples that each tenant must get
 }
 
-// TeamScenario is a node whose destination rest gets the series of all teams, until AddShop is called.
+// TeamScenario is a cluster whose destination rest gets the series of all teams, until AddShop is called.
 type TeamScenario struct {
 	*harness.Rig
+	// URL, if set, is in the configuration, and the storage acts as the proxy for it. Moved series do not follow a new URL.
+	URL string
 }
 
-// NewTeamScenario prepares that node, and does not start it.
-func NewTeamScenario(t testing.TB) TeamScenario {
+// NewTeamScenario prepares that cluster, and does not start it.
+func NewTeamScenario(t testing.TB, nodes int) TeamScenario {
 	lts := harness.NewStorage(t, "lts", &history.Log{})
-	s := TeamScenario{harness.RigOf(lts, harness.NewCluster(t, 1))}
+	s := TeamScenario{Rig: harness.RigOf(lts, harness.NewCluster(t, nodes))}
 	s.Set("storage", "max_bytes", "64MiB").Set("storage", "min_free_bytes", "1MiB")
-	s.Nodes[0].SetDestinations(s.tenant("rest", "drop", "search"))
+	for _, n := range s.Nodes {
+		n.SetDestinations(s.tenant("rest", "drop", "search"))
+	}
 	return s
 }
 
 func (s TeamScenario) tenant(name, action, teams string) harness.Map {
 	to := harness.DestinationAt(name, s.Storage.URL())
+	if s.URL != "" {
+		to["url"], to["proxy_url"] = s.URL, s.Storage.URL()
+	}
 	to["headers"] = harness.Map{"X-Scope-OrgID": name}
 	to["write_relabel_configs"] = []harness.Map{{"source_labels": []string{"team"}, "regex": teams, "action": action}}
 	return to
 }
 
-// AddShop gives the team shop a tenant of its own in the node's configuration.
+// AddShop gives the team shop a tenant of its own in the nodes' configuration.
 func (s TeamScenario) AddShop() {
-	s.Nodes[0].SetDestinations(s.tenant("rest", "drop", "search|shop"), s.tenant("shop", "keep", "shop"))
+	for _, n := range s.Nodes {
+		n.SetDestinations(s.tenant("rest", "drop", "search|shop"), s.tenant("shop", "keep", "shop"))
+	}
 }
 
-// MoveTeam gives a running node a backlog of the teams db and shop, in the middle of which shop is added by a reload.
+// MoveTeam gives running nodes a backlog of the teams db and shop, in the middle of which shop is added by a reload.
 // The backlog ends with a scrape of a pair whose `up` = 0 is still postponed.
 func (s TeamScenario) MoveTeam() TeamFixture {
 	var rest, shop []history.Sample
@@ -66,7 +75,9 @@ func (s TeamScenario) MoveTeam() TeamFixture {
 	write("db", &rest)
 	write("shop", &rest)
 	s.AddShop()
-	s.Nodes[0].Reload()
+	for _, n := range s.Nodes {
+		n.Reload()
+	}
 	s.WaitDestination("shop", "to be registered", func(d harness.Destination) bool { return d.Cursor > 0 })
 	write("db", &rest)
 	write("shop", &shop)
@@ -87,6 +98,6 @@ func (s TeamScenario) postponeFailure() (current []history.Sample) {
 		current = append(current, scrape("a", ago, 1, http.StatusNoContent))
 		scrape("b", ago-7*time.Second, 1, http.StatusAccepted)
 	}
-	s.Nodes[0].WaitMetric("highlander_fill_table_builds_total", func(n float64) bool { return n > 0 })
+	s.Leader().WaitMetric("highlander_fill_table_builds_total", func(n float64) bool { return n > 0 })
 	return append(current, scrape("a", 0, 0, http.StatusNoContent))
 }

@@ -3,6 +3,7 @@ package upgrade
 import (
 	"encoding/json"
 	"os"
+	"regexp"
 	"testing"
 
 	"github.com/highlander-io/highlander/test/expect"
@@ -20,21 +21,55 @@ func TestTeamThatMovedUnderAReleaseKeepsItsBacklog(t *testing.T) {
 		t.Run(commit, func(t *testing.T) {
 			var want TeamFixture
 			expect.NoError(t, json.Unmarshal(expect.Value(os.ReadFile(harness.FixturePath(WithTeams(commit), ".json"))), &want))
-			s := NewTeamScenario(t)
-			s.AddShop()
+			s := NewTeamScenario(t, 1)
 			s.Nodes[0].UnpackFixture(WithTeams(commit))
+			s.URL = regexp.MustCompile(`http://[^"]+`).FindString(s.Nodes[0].Must("wal", "dump", "--output", "json"))
+			s.AddShop()
+			s.Set("sources", "fill", false) // or a postponed sample waits for three minutes
 			s.Nodes[0].Start().WaitReady()
-			s.WaitDrained("rest")
-			s.WaitDrained("shop")
-			got, isKnown := map[string][]history.Sample{}, map[string]map[history.Sample]bool{"rest": {}, "shop": {}}
-			for _, r := range s.Storage.Requests() {
-				for _, sample := range r.Samples {
-					if !isKnown[r.Tenant][sample] { // a test of repeats sends a sample again
-						got[r.Tenant], isKnown[r.Tenant][sample] = append(got[r.Tenant], sample), true
-					}
-				}
-			}
-			expect.Equal(t, "samples by tenant", TeamFixture{Rest: DigestOf(got["rest"]), Shop: DigestOf(got["shop"])}, want)
+			s.checkArrives(want)
 		})
 	}
+}
+
+// Both versions lead in turn while the backlog waits, and one node is rolled back.
+func TestMovedTeamSurvivesARollingUpgrade(t *testing.T) {
+	forRollingReleases(t, func(t *testing.T, commit string, _ uint64) {
+		s, old := NewTeamScenario(t, 3), harness.ReleaseBinary(t, commit)
+		s.Set("sources", "failover_timeout", "10m")
+		for _, n := range s.Nodes {
+			n.Program = old
+		}
+		s.Start()
+		want := s.MoveTeam()
+		for i, program := range []string{"", "", "", old, ""} {
+			n := s.Nodes[i%3]
+			n.Stop()
+			n.Program = program
+			s.MakeLeader(n.Start().WaitReady())
+		}
+		s.Set("sources", "fill", false) // or the postponed sample waits for three minutes
+		for _, n := range s.Nodes {
+			n.Reload()
+		}
+		s.Storage.Up()
+		s.checkArrives(want)
+	})
+}
+
+func (s TeamScenario) checkArrives(want TeamFixture) {
+	s.WaitDrained("rest")
+	s.WaitDrained("shop")
+	expect.Eventually(s.T, "the samples of each tenant", func() error {
+		samples, isKnown := map[string][]history.Sample{}, map[string]map[history.Sample]bool{"rest": {}, "shop": {}}
+		for _, r := range s.Storage.Requests() {
+			for _, sample := range r.Samples {
+				if !isKnown[r.Tenant][sample] { // a test of repeats sends a sample again
+					samples[r.Tenant], isKnown[r.Tenant][sample] = append(samples[r.Tenant], sample), true
+				}
+			}
+		}
+		got := TeamFixture{Rest: DigestOf(samples["rest"]), Shop: DigestOf(samples["shop"])}
+		return expect.ErrorUnless(got == want, "got %v, want %v", got, want)
+	})
 }

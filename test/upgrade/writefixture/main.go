@@ -91,7 +91,7 @@ func writeDirectoriesWithWitness(t *harness.Stage, commit string) {
 }
 
 func writeDirectoryWithTeams(t *harness.Stage, commit string) {
-	s := upgrade.NewTeamScenario(t)
+	s := upgrade.NewTeamScenario(t, 1)
 	n := s.Nodes[0]
 	n.Program = harness.ReleaseBinary(t, commit)
 	pack(t, n.Start().WaitReady(), upgrade.WithTeams(commit), s.MoveTeam())

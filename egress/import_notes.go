@@ -12,8 +12,8 @@ import (
 	"github.com/highlander-io/highlander/fsm"
 )
 
-// Note is what releases 1.12.0 and 1.13.0 have saved about a destination on this node. It counts until the state has an
-// entry for that destination.
+// Note is what releases 1.12.0 and 1.13.0 have saved about a destination on this node. The first leader that finds
+// no entry for that destination in the state imports it.
 type Note struct {
 	fsm.Entry
 	TenantChanged int64 // in Unix milliseconds; 0 if it never has
@@ -43,17 +43,15 @@ func (e *Egress) hasNotesToImport(r registry) bool {
 }
 
 // importNotes moves the notes into the state.
-func (e *Egress) importNotes(ctx context.Context, targets map[string]*target) error {
-	for _, change := range e.notedChanges(ctx, targets) {
+func (e *Egress) importNotes(ctx context.Context, r registry, targets map[string]*target) error {
+	for _, change := range e.notedChanges(ctx, r, targets) {
 		if err := e.commitOnce(ctx, &fsm.Configure{Past: []fsm.Change{change}}); err != nil {
 			return err
 		}
 	}
-	r := e.readRegistry()
-	matches := r.match(targets) // a name that takes over from another must stay without an entry
 	for _, name := range slices.Sorted(maps.Keys(r)) {
 		note := e.options.Notes[name]
-		if note.IsZero() || !r[name].Entry.IsZero() || cmp.Or(matches[name], name) != name {
+		if note.IsZero() || !r[name].Entry.IsZero() {
 			continue
 		}
 		to := fsm.Configured{Name: name, URL: r[name].URL, Entry: note.Entry, TenantChanged: note.TenantChanged}
@@ -64,28 +62,9 @@ func (e *Egress) importNotes(ctx context.Context, targets map[string]*target) er
 	return nil
 }
 
-// readChanges returns the changes of the state or, at feature level 9, those that the notes describe.
-func (e *Egress) readChanges(ctx context.Context, targets map[string]*target) []fsm.Change {
-	if e.options.State.FeatureLevel() >= fsm.Level10 {
-		return e.options.State.Changes()
-	}
-	changes := e.notedChanges(ctx, targets)
-	if len(changes) == 0 {
-		return nil
-	}
-	later := changes[len(changes)-1].Index + 1
-	for _, name := range slices.Sorted(maps.Keys(targets)) {
-		if before := e.options.Notes[name].Entry; before.Rules != "" {
-			changes = append(changes, fsm.Change{Index: later, Destination: name, Before: before, After: targets[name].entry})
-		}
-	}
-	return changes
-}
-
 // notedChanges returns the former rules of the notes, and the additions of destinations while their owners had a backlog,
 // in the order of the log.
-func (e *Egress) notedChanges(ctx context.Context, targets map[string]*target) (list []fsm.Change) {
-	r := e.readRegistry()
+func (e *Egress) notedChanges(ctx context.Context, r registry, targets map[string]*target) (list []fsm.Change) {
 	for _, name := range slices.Sorted(maps.Keys(r)) {
 		note, t := e.options.Notes[name], targets[name]
 		if t == nil || !r[name].Entry.IsZero() || note.Rules == "" || len(note.Before) == 0 && note.Rules == t.entry.Rules {
@@ -114,12 +93,8 @@ func (e *Egress) notedChanges(ctx context.Context, targets map[string]*target) (
 // findAddition returns the index from which added certainly gets all batches. It returns 0 if the backlog of owner has
 // none from before.
 func (e *Egress) findAddition(ctx context.Context, owner, added *fsm.Destination) (index uint64) {
-	key := [2]string{owner.Name, added.Name}
-	e.mu.Lock()
-	index, isKnown := e.additions[key]
-	e.mu.Unlock()
-	if isKnown || added.Added <= owner.Added {
-		return index
+	if added.Added <= owner.Added {
+		return 0
 	}
 	_, lowest := backlog.Lowest(owner)
 	for b, err := range e.log.Read(ctx, backlog.Lane{}, lowest, e.options.State.Applied()) {
@@ -134,8 +109,5 @@ func (e *Egress) findAddition(ctx context.Context, owner, added *fsm.Destination
 		}
 		index = b.Index + 1
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.additions[key] = index
 	return index
 }
