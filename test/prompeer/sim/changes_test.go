@@ -220,6 +220,27 @@ func (w *world) rename(id int) edit {
 	return editEntry(id, func(e *entry) { e.name = w.newName("renamed") })
 }
 
+// exchangeNames gives each of two entries the name of the other.
+func exchangeNames(a, b int) edit {
+	return func(list entries) entries {
+		first, second := list.find(a), list.find(b)
+		if first == nil || second == nil {
+			return nil
+		}
+		first.name, second.name = second.name, first.name
+		return list
+	}
+}
+
+// rollBack returns to the file before the last change, unless that has removed an entry.
+func (w *world) rollBack(list entries) entries {
+	before := w.versions[max(len(w.versions)-2, 0)].entries
+	if slices.ContainsFunc(before, func(e entry) bool { return list.find(e.id) == nil }) {
+		return nil
+	}
+	return slices.Clone(before)
+}
+
 func (w *world) changeUser(id int) edit {
 	return editEntry(id, func(e *entry) { e.user = w.newName("user") })
 }

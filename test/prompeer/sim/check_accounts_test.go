@@ -228,15 +228,10 @@ func (o *outcome) isStranded(d delivery) bool {
 // isListedAsMoved reports whether a gap has a sample of a moved series whose former account was replaced. A reload may do
 // that only to samples that are in transit.
 func (o *outcome) isListedAsMoved(d delivery) bool {
-	isReplaced := false
-	for n := d.moved; n > 0 && n <= d.last; n++ {
+	isReplaced := slices.ContainsFunc(d.givenUpBy, func(n int) bool {
 		v := o.versions[n]
-		isInTransit := d.logged.at >= v.began-5*time.Second || o.hadWrongClock(d.group)
-		if e := v.find(d.id); e != nil && !e.hasAccountOf(o.versions[n-1].find(d.id)) {
-			isReplaced = v.way != byReload || isInTransit
-			break
-		}
-	}
+		return v.way != byReload || d.logged.at >= v.began-5*time.Second || o.hadWrongClock(d.group)
+	})
 	return isReplaced && slices.ContainsFunc(o.gaps, func(g fsm.GapRecord) bool {
 		isOfGroup := g.Group == nil || *g.Group == d.group.id
 		return g.Cause == fsm.CauseMoved && isOfGroup && (g.From <= d.logged.time && d.logged.time <= g.To || o.hadWrongClock(d.group))
@@ -259,7 +254,7 @@ func (o *outcome) checkRefusalsAreCounted(lost []delivery) {
 		}
 	}
 	if counted < uint64(len(lost)) {
-		d := slices.MaxFunc(lost, func(a, b delivery) int { return cmp.Compare(a.moved, b.moved) }) // a move may be the cause
+		d := slices.MaxFunc(lost, func(a, b delivery) int { return len(a.givenUpBy) - len(b.givenUpBy) }) // a move may be the cause
 		o.blameDelivery(d, noExcuse, kindUnreported, "%s lacks %d samples, such as %s at %v; %+v",
 			d.name, len(lost), d.series.key, momentOf(d.logged.time), o.destinations[d.name])
 	}

@@ -106,7 +106,7 @@ func (e *entry) placeFor(g *group) place {
 }
 
 func (e *entry) hasAccountOf(other *entry) bool {
-	return e.path == other.path && e.user == other.user && e.tenant == other.tenant
+	return e.url() == other.url() && e.user == other.user && e.tenant == other.tenant
 }
 
 func (e *entry) url() string { return "http://" + e.host + e.path }
@@ -156,12 +156,12 @@ func (list entries) find(id int) *entry {
 	return nil
 }
 
-// keeperBesides returns an entry of the second storage that keeps a series, other than the one with the id, or nil.
-func (list entries) keeperBesides(id int, s *series) *entry {
-	if i := slices.IndexFunc(list, func(e entry) bool { return e.id != 0 && e.id != id && e.keeps(s) }); i >= 0 {
-		return &list[i]
-	}
-	return nil
+// hasTaker reports whether an entry keeps a series that it did not keep in an earlier list.
+func (list entries) hasTaker(earlier entries, s *series) bool {
+	return slices.ContainsFunc(list, func(e entry) bool {
+		before := earlier.find(e.id)
+		return e.keeps(s) && (before == nil || !before.keeps(s))
+	})
 }
 
 // file returns a configuration file, which leaves all else at the product's defaults.

@@ -128,11 +128,28 @@ func (w *world) changeAtRandom(d *dice, ways []way) {
 		defer w.failTeams(pick[int32](d, http.StatusServiceUnavailable, http.StatusServiceUnavailable, http.StatusTooManyRequests))()
 		time.Sleep(d.between(0, 2*time.Minute))
 	}
+	mistakes := &dice{rand.New(rand.NewPCG(w.seed, 2))}
 	for range pick(d, 0, 1, 2, 3, 3, 4, 5) {
 		time.Sleep(d.between(0, 30*time.Second))
 		w.changeOnce(d, pick(d, ways...))
+		w.mayMakeMistake(mistakes, ways)
 	}
 	time.Sleep(d.between(0, time.Minute))
+}
+
+// mayMakeMistake exchanges two names, rolls the last change back, or gives a team to the wrong tenant for a moment.
+func (w *world) mayMakeMistake(d *dice, ways []way) {
+	further, kind := w.inForce()[1:], d.below(5)
+	switch {
+	case kind == 0 && len(further) > 1:
+		w.change(pick(d, ways...), "two names are exchanged", exchangeNames(further[0].id, pick(d, further[1:]...).id))
+	case kind == 1 && len(further) > 1:
+		w.change(pick(d, ways...), "a wrong file moves a team", moveTeam(pick(d, allTeams...), pick(d, further...).id))
+		fallthrough
+	case kind == 2:
+		time.Sleep(d.between(0, 5*time.Second))
+		w.change(pick(d, ways...), "the last change is rolled back", w.rollBack)
+	}
 }
 
 func (w *world) changeOnce(d *dice, how way) {

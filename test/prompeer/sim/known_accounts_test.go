@@ -44,6 +44,12 @@ var ofAccounts = map[string]scenario{
 	"a team moves between two existing tenants in an outage": inTeamsOutage(withShop(newRest()), func(w *world) {
 		w.change(byReload, "a team moves", moveTeam(search, restID+1))
 	}),
+	"a team moves in an outage, and the change is rolled back": inTeamsOutage(withShop(newRest()),
+		func(w *world) { w.change(byReload, "a team moves", moveTeam(search, restID+1)) },
+		func(w *world) { w.change(byEmptyDisk, "a rollback", w.rollBack) }),
+	"two entries exchange their names in an outage": inTeamsOutage(withShop(newRest()), func(w *world) {
+		w.change(byReload, "names are exchanged", exchangeNames(restID, restID+1))
+	}),
 	"a team is added at another host name in an outage": inTeamsOutage(entries{newRest()}, func(w *world) {
 		w.change(byReload, "a team is added", w.addTeam(shop, aliasHost))
 	}),

@@ -5,10 +5,11 @@ import "slices"
 // This file says where a sample belongs, by these rules alone:
 //
 //   - A destination owes the samples that the log accepts while it is configured, and that its rules keep at that time.
+//     No other sample may reach it.
 //   - A backlog is sent with the present settings. So it may go to a later account, or be dropped by a later rule.
-//   - The exception is a series that has moved to another destination. The former account must still get its backlog.
-//     If that account is replaced, other than by a reload, the backlog is listed as a gap.
-//   - A new name with the same login continues a destination. A destination that is removed keeps its backlog.
+//   - The exception is a moved series, which another destination keeps now but did not then. The former account must still
+//     get its backlog. If that account is replaced, other than by a reload, the backlog is listed as a gap.
+//   - A destination is known by its login, whatever its name. A destination that is removed keeps its backlog.
 
 // route says what one destination must and may do with a sample.
 type route struct {
@@ -21,7 +22,7 @@ type route struct {
 	id int
 	// The versions from first to last were in force while the sample may have been waiting.
 	first, last int
-	moved       int // the version that has moved its series to another destination, or 0
+	givenUpBy   []int // the versions that have replaced the account while the series had moved
 }
 
 // versionOf returns the version that was in force when the log accepted a sample.
@@ -36,36 +37,32 @@ func (w *world) versionOf(p loggedPoint) int {
 func (w *world) routeOf(id int, g *group, s *series, p loggedPoint) route {
 	n := w.versionOf(p)
 	r := route{id: id, first: n, last: n}
-	allow := func(e *entry) {
-		if e != nil && e.keeps(s) && !slices.Contains(r.places, e.placeFor(g)) {
-			r.places = append(r.places, e.placeFor(g))
-		}
-	}
-	e := w.versions[n].find(id)
+	then := w.versions[n].entries
+	e := then.find(id)
 	if e == nil {
 		return r
 	}
-	allow(e)
 	r.name = w.lastNameOf(id)
 	r.isOwed = e.keeps(s)
 	r.mustConvert = e.convertsBuckets || e.withoutNative
-	for r.last = n; r.last+1 < len(w.versions) && w.versions[r.last+1].cursors[e.name] < p.index; r.last++ {
-		before, next := w.versions[r.last].entries, w.versions[r.last+1].entries
+	if !r.isOwed {
+		return r
+	}
+	r.places = []place{e.placeFor(g)}
+	for ; r.last+1 < len(w.versions) && w.versions[r.last+1].cursors[e.name] < p.index; r.last++ {
+		before, next := e, w.versions[r.last+1].entries
 		if e = next.find(id); e == nil {
 			break
 		}
-		allow(e)
-		taker := next.keeperBesides(id, s)
 		switch {
 		case e.keeps(s):
-			r.moved = 0
-		case taker == nil:
+			asThen := e.placeFor(g) // if it moves later
+			asThen.label = then.find(id).label
+			r.places = append(r.places, e.placeFor(g), asThen)
+		case !next.hasTaker(then, s):
 			r.isOwed = false
-		case r.moved > 0:
-		case before.find(id).keeps(s) && before.keeperBesides(id, s) == nil:
-			r.moved = r.last + 1
-		default:
-			r.isOwed = false
+		case !e.hasAccountOf(before):
+			r.givenUpBy = append(r.givenUpBy, r.last+1)
 		}
 	}
 	return r
