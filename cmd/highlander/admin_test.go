@@ -69,9 +69,20 @@ func (a *fakeAdmin) check(t *testing.T, line string, status int, texts ...string
 	newTestProgram().check(t, line+" --storage.path "+a.dir, status, texts...)
 }
 
+func TestJoinPrintsTheListOfNodes(t *testing.T) {
+	a := newFakeAdmin(t)
+	a.answers["GET /v1/status"] = api.Document{Cluster: api.ClusterStatus{
+		Nodes: []api.MemberStatus{{Address: "10.0.0.1:6746"}, {Address: "[fd00::2]:6746"}},
+	}}
+	a.check(t, "cluster join 10.0.0.1:6746", exitDone, "This node has joined the cluster at 10.0.0.1:6746.\n",
+		"  cluster:\n    join:\n      - \"10.0.0.1:6746\"\n      - \"[fd00::2]:6746\"\n")
+	expect.Equal(t, "request", a.asked[0], `POST /v1/cluster/join {"address":"10.0.0.1:6746"}`)
+	_, out, _ := a.do("cluster", "join", "10.0.0.1:6746", "--output", "json")
+	expect.Equal(t, out+" is JSON", json.Valid([]byte(out)), true)
+}
+
 func TestAdminCommands(t *testing.T) {
 	tests := []struct{ line, asked, out string }{
-		{"cluster join 10.0.0.1:6746", `POST /v1/cluster/join {"address":"10.0.0.1:6746"}`, "This node has joined the cluster at 10.0.0.1:6746."},
 		{"cluster leave", `POST /v1/cluster/leave {}`, "This node has left its cluster. To start it again, use --cluster.rejoin."},
 		{"cluster remove n2", `POST /v1/cluster/remove {"node":"n2"}`, "Node n2 is removed."},
 		{"cluster remove n2 --force", `POST /v1/cluster/remove {"node":"n2","force":true}`, "Node n2 is removed."},

@@ -190,11 +190,13 @@ func joinCluster(c *invocation) error {
 			if err != nil {
 				return err
 			}
+			text := "This node has joined the cluster at %s."
 			if result.WasMember {
-				return c.out.withChanged(false).printDone(change, "This node already belongs to the cluster at %s; nothing was changed.",
-					change.Address)
+				text = "This node already belongs to the cluster at %s; nothing was changed."
 			}
-			return c.out.withChanged(true).printDone(change, "This node has joined the cluster at %s.", change.Address)
+			err = c.out.withChanged(!result.WasMember).printDone(change, text, change.Address)
+			c.adviseJoinList()
+			return err
 		case <-time.After(joinProgressInterval):
 			doc, _ := c.readStatus() // the join has its own error if the node does not respond
 			for _, m := range doc.Cluster.Nodes {
@@ -204,6 +206,17 @@ func joinCluster(c *invocation) error {
 			}
 		}
 	}
+}
+
+// adviseJoinList prints the lines without which the status reports join_unconfigured.
+func (c *invocation) adviseJoinList() {
+	doc, _ := c.readStatus() // the join has succeeded, whether or not the node responds now
+	advice := "\nSet this list on every node that lacks it, and run \"highlander config reload\" there.\n" +
+		"Without it, a node cannot rejoin after its disk is replaced:\n  cluster:\n    join:\n"
+	for _, m := range doc.Cluster.Nodes {
+		advice += fmt.Sprintf("      - %q\n", m.Address)
+	}
+	c.advise(advice)
 }
 
 // leaveCluster runs `cluster leave`, which takes this node out of its cluster. If Prometheus servers have a

@@ -128,9 +128,12 @@ func joinAndLeaveUnderLoad(t *testing.T, needsBackfill bool) {
 	first := r.Nodes[0].Start().WaitReady()
 	a := r.Source("a", first).Start()
 	a.WaitAccepted(10)
-	for _, n := range r.Nodes[1:] {
+	for i, n := range r.Nodes[1:] {
 		n.Start().WaitReady()
-		n.Must("cluster", "join", first.ClusterAddr)
+		said := n.Must("cluster", "join", first.ClusterAddr)
+		for _, member := range r.Nodes[:i+2] {
+			expect.Equal(t, member.ID+" in "+said, strings.Contains(said, `- "`+member.ClusterAddr+`"`), true)
+		}
 		n.WaitReady()
 		a.WaitAccepted(10)
 	}
