@@ -52,8 +52,7 @@ func TestAddedNodeListsTheFilesToCopy(t *testing.T) {
 	const login = "name: lts\n    basic_auth: {username: u, password_file: /etc/highlander/lts.password}"
 	edited := strings.Replace(readTree(t)["n1/highlander.yml"], "name: lts", login, 1)
 	expect.NoError(t, os.WriteFile("n1/highlander.yml", []byte(edited), 0o600))
-	p.check(t, "cluster init n2=n2.example", exitDone, "Copy them from n1",
-		"    /etc/highlander/lts.password (remote_write[0].basic_auth.password_file)\n")
+	p.check(t, "cluster init n2=n2.example", exitDone, "were not copied", "    /etc/highlander/lts.password\n")
 	expect.Equal(t, "DNS lines", strings.Count(readTree(t)["haproxy.cfg"], "\tserver n2:dns n2.example:6745 "), 3)
 	expect.Equal(t, "resolvers", strings.Count(readTree(t)["haproxy.cfg"], "\nresolvers dns\n"), 1)
 }

@@ -22,18 +22,23 @@ const (
 	witnessFlag = "witness"
 	moveFlag    = "move"
 	removeFlag  = "remove"
+	baseFlag    = "base"
+	secureFlag  = "secure"
 )
 
 func initCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name: "init", ArgsUsage: "[NAME=HOST]...", Usage: "write a folder for each node, with its configuration and certificates",
 		Description: "HOST is where the other nodes reach the node, with :PORT if its cluster port is not 6746. Loopback addresses make\n" +
-			"a cluster on this machine. The command also writes haproxy.cfg, for an HAProxy beside each Prometheus server.\n" +
+			"a cluster on this machine. The command also writes haproxy.cfg and for-prometheus/, for each Prometheus machine.\n" +
 			"To add, move or remove a node, run it again in the same directory. It updates the addresses in the existing files,\n" +
 			"and keeps your edits and all keys. If it cannot update a file, it prints the lines to change.\n" +
+			"With --base, it instead generates every node's configuration again, so make your edits in the base file.\n" +
 			"\n" +
-			"    highlander cluster init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --remote-write.url http://lts.example/api/v1/write",
+			"    highlander cluster init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --base highlander.yml --secure",
 		Flags: []cli.Flag{
+			&cli.StringFlag{Name: baseFlag, Usage: "`FILE` your configuration for all nodes; the files that it names are copied"},
+			&cli.BoolFlag{Name: secureFlag, Usage: "require TLS and a login on the web port; generates certificates and passwords"},
 			&cli.StringSliceFlag{Name: remoteWriteURL, Usage: "`URL` a destination; repeatable; named lts, lts-2, …"},
 			&cli.StringSliceFlag{Name: witnessFlag, Usage: "`NAME` a small node that votes, but keeps no backlog; repeatable"},
 			&cli.StringSliceFlag{Name: moveFlag, Usage: "`NAME=HOST` give an existing node a new address; repeatable"},
@@ -53,12 +58,20 @@ type newFile struct {
 
 // initCluster runs `cluster init`. It checks everything before it writes anything.
 func initCluster(c *invocation) error {
-	if !c.Args().Present() && !c.IsSet(moveFlag) && !c.IsSet(removeFlag) {
-		return usageErrorf(c.Context, "argument NAME=HOST... is missing")
-	}
 	plan, err := clusterinit.Read(c.String("dir"))
 	if err != nil {
 		return err
+	}
+	if !c.Args().Present() && !c.IsSet(moveFlag) && !c.IsSet(removeFlag) && (!c.IsSet(baseFlag) || len(plan.Existing) == 0) {
+		return usageErrorf(c.Context, "argument NAME=HOST... is missing")
+	}
+	if c.IsSet(baseFlag) && c.IsSet(remoteWriteURL) {
+		return usageErrorf(c.Context, "--%s: expected the destinations in the file of --%s", remoteWriteURL, baseFlag)
+	}
+	if c.IsSet(baseFlag) {
+		if err := plan.SetBase(c.String(baseFlag)); err != nil {
+			return err
+		}
 	}
 	err = errors.Join(plan.RemoveNodes(removeFlag, c.StringSlice(removeFlag)), plan.MoveNodes(moveFlag, c.StringSlice(moveFlag)))
 	if err != nil {
@@ -71,12 +84,37 @@ func initCluster(c *invocation) error {
 	if err := plan.SetWitnesses(witnessFlag, c.StringSlice(witnessFlag)); err != nil {
 		return usageErrorf(c.Context, "%s", err)
 	}
-	if !plan.ChangesNodes() {
+	if c.Bool(secureFlag) {
+		if err := plan.SetSecure(); err != nil {
+			return usageErrorf(c.Context, "%s", err)
+		}
+	}
+	if !plan.ChangesNodes() && plan.Base == "" {
 		return c.repeatInit(plan)
 	}
-	files, err := c.makeNodeFiles(plan)
+	return c.writePlan(plan)
+}
+
+func (c *invocation) writePlan(plan *clusterinit.Plan) (err error) {
+	var files []newFile
+	var renewed []clusterinit.Update
+	if len(plan.Existing) > 0 {
+		renewed, err = c.renewWebFiles(plan)
+	} else if plan.IsSecure {
+		files, err = c.makeWebFiles(plan)
+	}
 	if err != nil {
 		return err
+	}
+	nodeFiles, err := c.makeNodeFiles(plan)
+	if err != nil {
+		return err
+	}
+	files = append(files, nodeFiles...)
+	for _, f := range files {
+		if _, err := os.Lstat(f.path); err == nil {
+			return fmt.Errorf("%s exists; move it away, or use --dir; nothing was changed", f.path)
+		}
 	}
 	proxy, err := clusterinit.PrepareHAProxy(plan)
 	if err != nil {
@@ -89,6 +127,10 @@ func initCluster(c *invocation) error {
 	if err != nil {
 		return err
 	}
+	if len(updates) == 0 && !plan.ChangesNodes() {
+		return c.repeatInit(plan)
+	}
+	updates = append(renewed, updates...)
 	// The folders tell a repeated command what is done, so they change last.
 	for i := range updates {
 		if err := applyUpdate(updates[i]); err != nil {
@@ -103,7 +145,7 @@ func initCluster(c *invocation) error {
 			return err
 		}
 	}
-	if len(plan.Added) > 0 {
+	if len(plan.Added) > 0 || plan.Base != "" {
 		c.warnOfPlan(plan)
 	}
 	var steps strings.Builder
@@ -147,6 +189,9 @@ func applyUpdate(u clusterinit.Update) error {
 		return nil
 	}
 	path, err := filepath.EvalSymlinks(u.Path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return createFile(newFile{u.Path, u.Content})
+	}
 	if err != nil {
 		return err
 	}
@@ -212,7 +257,7 @@ func (c *invocation) makeNodeFiles(plan *clusterinit.Plan) ([]newFile, error) {
 		if _, err := os.Lstat(folder); err == nil {
 			return nil, fmt.Errorf("%s exists, and is not the folder of a node; nothing was changed", folder)
 		}
-		configuration, err := plan.ConfigurationOf(n)
+		contents, err := plan.FolderOf(n)
 		if err != nil {
 			return nil, err
 		}
@@ -223,8 +268,8 @@ func (c *invocation) makeNodeFiles(plan *clusterinit.Plan) ([]newFile, error) {
 		files = append(files,
 			newFile{filepath.Join(folder, "ca.crt"), caCertificate},
 			newFile{filepath.Join(folder, n.Name+".crt"), certificate},
-			newFile{filepath.Join(folder, n.Name+".key"), key},
-			newFile{filepath.Join(folder, clusterinit.NodeFile), configuration})
+			newFile{filepath.Join(folder, n.Name+".key"), key})
+		files = append(files, filesIn(folder, contents)...)
 	}
 	return files, nil
 }
@@ -296,11 +341,11 @@ func createFile(f newFile) error {
 	return err
 }
 
-// warnOfPlan prints the warnings that `config check` would give for the first new configuration file.
+// warnOfPlan prints the warnings that `config check` would give for one of the generated files.
 func (c *invocation) warnOfPlan(plan *clusterinit.Plan) {
-	cfg, _, err := config.Load(filepath.Join(plan.Dir, plan.Added[0].Name, clusterinit.NodeFile), nil)
+	cfg, _, err := config.Load(filepath.Join(plan.Dir, slices.Concat(plan.Added, plan.Existing)[0].Name, clusterinit.NodeFile), nil)
 	if err != nil {
-		return // ConfigurationOf has parsed the same text
+		return // FolderOf has parsed the same text
 	}
 	warnings, err := cfg.Check(c.now())
 	for _, w := range warnings {

@@ -37,11 +37,14 @@ func TestClusterInit(t *testing.T) {
 	p := newTestProgram()
 	p.check(t, threeNodes, exitDone)
 	said := p.out.String()
-	for _, want := range []string{"scp -r n1 haproxy.cfg 10.0.0.1:\n", "scp -r n3 haproxy.cfg '[fd00::3]:'", "-t /etc/highlander n2/* &&"} {
+	for _, want := range []string{
+		"scp -r n1 haproxy.cfg for-prometheus 10.0.0.1:\n", "scp -r n3 haproxy.cfg for-prometheus '[fd00::3]:'",
+		"-t /etc/highlander n2/* &&",
+	} {
 		expect.Equal(t, want+" in "+said, strings.Contains(said, want), true)
 	}
 	expect.Equal(t, "warnings", p.errOut.String(), "")
-	expect.Equal(t, "files", len(readTree(t)), 3+3*4)
+	expect.Equal(t, "files", len(readTree(t)), 4+3*4)
 
 	// A folder works wherever it is copied to.
 	for _, name := range []string{"n1", "n2", "n3"} {
@@ -55,7 +58,7 @@ func TestClusterInit(t *testing.T) {
 	expect.NoError(t, os.WriteFile("n1/highlander.yml", []byte(edited), 0o600))
 	before := readTree(t)
 	p.check(t, threeNodes+" n4=10.0.0.4", exitDone, "Wrote n4/.",
-		"Updated haproxy.cfg, n1/highlander.yml, n2/highlander.yml and n3/highlander.yml.")
+		"Updated for-prometheus/nodes.yml, haproxy.cfg, n1/highlander.yml, n2/highlander.yml and n3/highlander.yml.")
 	p.check(t, "cluster init n5=10.0.0.5", exitDone, "Wrote n5/.")
 	p.check(t, "config check n5/highlander.yml", exitDone, "5 nodes, 1 destination")
 	after := readTree(t)

@@ -124,8 +124,12 @@ func (c *invocation) hostsToCertify(dir, name string) []string {
 	if c.IsSet("host") || len(old) == 0 {
 		return c.StringSlice("host")
 	}
-	hosts := old[0].DNSNames
-	for _, ip := range old[0].IPAddresses {
+	return hostsOf(old[0])
+}
+
+func hostsOf(certificate *x509.Certificate) []string {
+	hosts := certificate.DNSNames
+	for _, ip := range certificate.IPAddresses {
 		hosts = append(hosts, ip.String())
 	}
 	return hosts

@@ -50,7 +50,7 @@ func TestAddedNodesGetTheirOwnRole(t *testing.T) {
 		"name: lts\n    url", "name: lts\n    basic_auth: {username: u, password_file: /lts.password}\n    url",
 	).Replace(readTree(t)["b/highlander.yml"]))
 
-	p.check(t, "cluster init d=10.0.0.4 e=10.0.0.5 --witness d", exitDone, "Copy them from b", "have paths")
+	p.check(t, "cluster init d=10.0.0.4 e=10.0.0.5 --witness d", exitDone, "    /lts.password\n", "have paths")
 	proxy := readTree(t)["haproxy.cfg"]
 	expect.Equal(t, "lines", [2]int{strings.Count(proxy, "server d "), strings.Count(proxy, "server e ")}, [2]int{1, 3})
 	d, e := configOfNode(t, "d"), configOfNode(t, "e")

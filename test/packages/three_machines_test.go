@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -15,7 +16,7 @@ import (
 
 const scrapeInterval = 5 * time.Second
 
-// The setup of docs/guide/clusters.md: three machines with a node each, and a Prometheus pair with HAProxy on the first two.
+// The setup of docs/guide/three-nodes.md without TLS: three machines with a node each, and a Prometheus pair with HAProxy on the first two.
 // It takes seven minutes, because the first run of verify.every is due after five.
 func TestThreeMachinesAsClusterInitSays(t *testing.T) {
 	harness.OnlyForRelease(t)
@@ -82,8 +83,8 @@ func followClusterInit(t *testing.T, machines []*siteMachine, servers map[string
 		}
 		entry := strings.Join(linesBelow(t, said, "Add this to each server"), "\n")
 		m.writeFile("/etc/prometheus/prometheus.yml", fmt.Sprintf(
-			"global: {scrape_interval: %s}\nscrape_configs: [{job_name: clock, static_configs: [{targets: [%q]}]}]\n%s\n",
-			scrapeInterval, targetAddress, strings.Replace(entry, "highlander_source=a", "highlander_source="+source, 1)))
+			"global: {scrape_interval: %s}\n%s\n  - {job_name: clock, static_configs: [{targets: [%q]}]}\n",
+			scrapeInterval, strings.Replace(entry, "highlander_source=a", "highlander_source="+source, 1), targetAddress))
 		m.shell("rm -rf /var/lib/prometheus/metrics2/*; systemctl enable --now prometheus")
 		expect.Eventually(t, "Prometheus on "+m.name, func() error {
 			_, err := harness.Get("http://" + m.address + ":9090/-/ready")
@@ -177,7 +178,7 @@ func sampleTimes(t *testing.T, server, series string) (times []float64) {
 			Result []struct{ Values [][2]json.Number }
 		}
 	}
-	expect.NoError(t, json.Unmarshal([]byte(expect.Value(harness.Get("http://"+server+"/api/v1/query?query="+series+"[1h]"))), &body))
+	expect.NoError(t, json.Unmarshal([]byte(expect.Value(harness.Get("http://"+server+"/api/v1/query?query="+url.QueryEscape(series)+"[1h]"))), &body))
 	for _, result := range body.Data.Result {
 		for _, sample := range result.Values {
 			times = append(times, expect.Value(sample[0].Float64()))
@@ -204,7 +205,7 @@ func checkEachScrapeIsStoredOnce(t *testing.T, since time.Time, servers []*siteM
 	t.Helper()
 	until, interval := time.Now(), scrapeInterval.Seconds()
 	awaitStored(t)
-	for _, series := range []string{"up", "clock_total"} {
+	for _, series := range []string{`up{job="clock"}`, "clock_total"} {
 		stored := sampleTimes(t, storageAddress, series)
 		for i := 2; i < len(stored); i++ {
 			if stored[i]-stored[i-2] < 1.01*interval {

@@ -194,19 +194,33 @@ func namesOf(nodes []Node) (names []string) {
 // setRole writes the role of n into its configuration. A file that was copied from a node with the other role loses
 // its disk limits, which were chosen for a very different disk. A witness gets no credentials for the destinations.
 func (p *Plan) setRole(root *yaml.Node, n Node) error {
-	if len(p.Existing) > 0 && p.model.isWitness != n.isWitness {
+	if p.model.isWitness != n.isWitness {
 		deleteKeys(findOrAddKey(root, "storage"), "max_bytes", "min_free_bytes")
 		deleteKeys(findOrAddKey(root, "node"), "witness")
 	}
 	if !n.isWitness {
 		return nil
 	}
-	if len(p.Existing) > 0 && len(p.destinations) > 0 {
-		for _, destination := range findOrAddKey(root, "remote_write").Content {
-			deleteKeys(destination, config.CredentialKeys()...)
-		}
+	deleteKeys(root, "verify")
+	for _, destination := range findOrAddKey(root, "remote_write").Content {
+		deleteCredentials(destination)
 	}
 	return findOrAddKey(root, "node.witness").Encode(true)
+}
+
+// deleteCredentials removes the secrets from a destination, including its URL and the mappings that it merges with <<.
+func deleteCredentials(destination *yaml.Node) {
+	if destination.Kind == yaml.MappingNode {
+		deleteKeys(destination, config.CredentialKeys()...)
+	}
+	for i, child := range destination.Content {
+		switch {
+		case destination.Kind == yaml.SequenceNode, i%2 == 1 && destination.Content[i-1].Value == "<<":
+			deleteCredentials(child)
+		case i%2 == 1 && destination.Content[i-1].Value == "url" && child.Kind == yaml.ScalarNode:
+			child.Value = config.ShowURL(child.Value)
+		}
+	}
 }
 
 func deleteKeys(mapping *yaml.Node, names ...string) {

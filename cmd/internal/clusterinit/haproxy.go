@@ -77,7 +77,11 @@ func PrepareHAProxy(plan *Plan) (HAProxy, error) {
 	if slices.ContainsFunc(nodes, Node.hasDNSName) {
 		resolvers = resolversComment + resolversSection + "\n"
 	}
-	proxy.Content = []byte(strings.NewReplacer(
+	tlsLine := "#default-server ssl verify required ca-file " + haproxyDir + "/" + WebCA
+	if plan.IsSecure {
+		tlsLine = "default-server ssl verify required ca-file " + plan.installedPath(haproxyDir, WebCA)
+	}
+	proxy.Content = []byte(strings.NewReplacer("{{tls}}", tlsLine+" verifyhost "+WebName,
 		"{{resolvers}}\n", resolvers, "{{witnesses}}\n", witnessLines,
 		"{{listen}}", proxy.listen, "{{stats}}", loopbackAddress(findUnusedPort(nodes, port+1)), "{{servers}}\n", serverLines(full),
 	).Replace(haproxyTemplate))
@@ -117,8 +121,7 @@ func (n Node) haproxyServers() []string {
 }
 
 func (n Node) hasDNSName() bool {
-	host, _, _ := net.SplitHostPort(n.web)
-	return net.ParseIP(host) == nil && !n.isLocal()
+	return net.ParseIP(n.WebHost()) == nil && !n.isLocal()
 }
 
 // findUnusedPort returns the lowest port, starting at port, that no node uses. HAProxy may share a machine with any
@@ -221,7 +224,7 @@ func (p *Plan) needsOperator(line string, isOwnBackend bool) bool {
 
 // editBackend changes the server lines of one backend. It reports false if a new line has no certain place or form.
 func (p *Plan) editBackend(s *section, end string) bool {
-	for _, n := range p.arrivals() {
+	for _, n := range p.Arrivals() {
 		if n.isWitness && s.backend != forwardingBackend {
 			s.deleteServer(n.Name, end)
 			continue
@@ -254,8 +257,8 @@ func (p *Plan) editBackend(s *section, end string) bool {
 	return true
 }
 
-// arrivals returns the nodes that are new at their address.
-func (p *Plan) arrivals() []Node {
+// Arrivals returns the nodes that are new at their address.
+func (p *Plan) Arrivals() []Node {
 	nodes := slices.Clone(p.Added)
 	for _, m := range p.moved {
 		nodes = append(nodes, m.to)
@@ -300,7 +303,7 @@ func (s *section) deleteLine(server, end string) {
 }
 
 func (p *Plan) needsResolvers(proxy HAProxy) bool {
-	return !proxy.hasResolvers && slices.ContainsFunc(p.arrivals(), Node.hasDNSName)
+	return !proxy.hasResolvers && slices.ContainsFunc(p.Arrivals(), Node.hasDNSName)
 }
 
 // describeHAProxyEdits returns the instructions for a file that editHAProxy cannot change.
@@ -309,7 +312,7 @@ func (p *Plan) describeHAProxyEdits(proxy HAProxy) string {
 	for _, r := range p.Removed {
 		fmt.Fprintf(&steps, "Delete the lines of %s (%s).\n", r.Name, r.web)
 	}
-	for _, n := range p.arrivals() {
+	for _, n := range p.Arrivals() {
 		where := "all three backends"
 		if n.isWitness {
 			where = `only the backend "nodes"`

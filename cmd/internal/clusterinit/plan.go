@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net"
 	"net/netip"
 	"os"
@@ -43,7 +44,13 @@ type Plan struct {
 	model           Node     // the existing node whose file is the template
 	template        []byte   // new nodes copy all but its node-specific keys
 	destinations    []config.RemoteWrite
-	files           map[string]string // the paths that the template refers to, by key
+	notCopied       []string // the paths in the template whose files are not in the new folders
+	isGenerated     bool     // the nodes' files come from a base file
+	hasWebFile      bool     // the template has web.config_file
+
+	Base     string            // the path of the operator's file, if that is the template
+	IsSecure bool              // the nodes have the TLS and logins of --secure
+	WebFiles map[string][]byte // the files for TLS and logins that each folder gets, by name
 
 	servers map[string][]string // verify.prometheus of the existing nodes, by name
 }
@@ -61,6 +68,18 @@ type Node struct {
 func (n Node) Host() string {
 	host, _, _ := net.SplitHostPort(n.address)
 	return host
+}
+
+// WebHost returns the DNS name or IP address at which clients reach the node.
+func (n Node) WebHost() string {
+	host, _, _ := net.SplitHostPort(n.web)
+	return host
+}
+
+// Nodes returns the existing and the added nodes, sorted by name.
+func (p *Plan) Nodes() []Node {
+	byName := func(a, b Node) int { return strings.Compare(a.Name, b.Name) }
+	return slices.SortedFunc(slices.Values(slices.Concat(p.Existing, p.Added)), byName)
 }
 
 // isLocal reports whether the node has a loopback address, which means that all nodes run on this machine.
@@ -100,7 +119,9 @@ func Read(dir string) (*Plan, error) {
 		}
 		if len(plan.Existing) == 0 || plan.model.isWitness && !n.isWitness {
 			plan.model, plan.template = n, content
-			plan.destinations, plan.files = cfg.RemoteWrite, cfg.Files()
+			plan.destinations = cfg.RemoteWrite
+			plan.isGenerated = bytes.HasPrefix(content, []byte(strings.TrimSpace(generatedHeader)))
+			plan.hasWebFile, plan.IsSecure = cfg.Web.ConfigFile != "", hasSecureKeys(cfg.Web)
 		}
 		plan.Existing = append(plan.Existing, n)
 		plan.joined = append(plan.joined, cfg.Cluster.Join...)
@@ -140,8 +161,8 @@ func parseNode(argument string) (Node, error) {
 	if slices.Contains([]string{"ca", "ca.crt", "ca.key"}, name) {
 		return n, fmt.Errorf("%s: this name is reserved for the CA", argument)
 	}
-	if name == HAProxyFile {
-		return n, fmt.Errorf("%s: this name is reserved for the HAProxy configuration", argument)
+	if name == HAProxyFile || name == PrometheusDir {
+		return n, fmt.Errorf("%s: this name is reserved for the HAProxy configuration and the files of Prometheus", argument)
 	}
 	cfg := config.Default()
 	cfg.Node.ID, cfg.Cluster.AdvertiseAddress = name, n.address
@@ -254,10 +275,10 @@ const verifyComment = `
 #  refill_gaps: true
 `
 
-// ConfigurationOf returns the configuration file of a new node. If the cluster already has nodes, it is a copy of an
-// existing node's file, with the new node's own name, addresses and paths. A node on a loopback address keeps its data
-// in its folder; any other node uses the paths of the Linux package.
-func (p *Plan) ConfigurationOf(n Node) ([]byte, error) {
+// FolderOf returns the configuration of a node and the files that it refers to, by name, without the certificates of
+// the cluster port. The configuration is a copy of the template, if there is one, with the node's own name, addresses
+// and paths. A node on a loopback address keeps its data in its folder; any other node uses the paths of the package.
+func (p *Plan) FolderOf(n Node) (map[string][]byte, error) {
 	_, port, _ := net.SplitHostPort(n.address)
 	_, webPort, _ := net.SplitHostPort(n.web)
 	data, web, bind := packagedData, ":"+webPort, net.JoinHostPort("0.0.0.0", port)
@@ -273,7 +294,7 @@ func (p *Plan) ConfigurationOf(n Node) ([]byte, error) {
 		HeadComment: `"highlander config default" prints all keys. Give every node the same destinations and sources.`,
 	}
 	var template yaml.Node
-	if err := yaml.Unmarshal(p.template, &template); err != nil {
+	if err := yaml.Unmarshal(bytes.TrimPrefix(p.template, []byte(generatedHeader)), &template); err != nil {
 		return nil, fmt.Errorf("configuration of %s: %w", p.model.Name, err)
 	}
 	if len(template.Content) > 0 {
@@ -286,34 +307,51 @@ func (p *Plan) ConfigurationOf(n Node) ([]byte, error) {
 	} {
 		findOrAddKey(root, setting[0]).SetString(setting[1])
 	}
-	err := p.setRole(root, n)
-	if join := p.addresses(); len(join) > 1 { // a single node starts its cluster only without cluster.join
-		err = errors.Join(err, findOrAddKey(root, "cluster.join").Encode(join))
+	var err error
+	if join := p.addresses(); len(join) > 1 {
+		err = findOrAddKey(root, "cluster.join").Encode(join)
+	} else { // a single node starts its cluster only without cluster.join
+		deleteKeys(findOrAddKey(root, "cluster"), "join")
 	}
-	if len(p.Existing) == 0 {
+	if p.template == nil {
 		list := []map[string]string{}
 		for _, r := range p.destinations {
 			list = append(list, map[string]string{"name": r.Name, "url": r.URL})
 		}
 		err = errors.Join(err, findOrAddKey(root, "remote_write").Encode(list))
 	}
-	var file bytes.Buffer
-	encoder := yaml.NewEncoder(&file)
-	encoder.SetIndent(2)
-	if err := errors.Join(err, encoder.Encode(root), encoder.Close()); err != nil {
+	err = errors.Join(err, p.setRole(root, n))
+	files, errFiles := p.collectFiles(root)
+	if p.addsWebKeys() {
+		err = errors.Join(err, setWebKeys(root))
+	}
+	content, errEncode := encode(root)
+	if err := errors.Join(err, errFiles, errEncode); err != nil {
 		return nil, err
 	}
-	if len(p.Existing) == 0 {
-		file.WriteString(verifyComment)
+	if p.template == nil {
+		content = append(content, verifyComment...)
+	} else if p.isGenerated {
+		content = append([]byte(generatedHeader), content...)
 	}
-	cfg, _, err := config.Parse(file.Bytes())
-	if err == nil && len(p.Existing) == 0 { // a copied file may name files that are only on the nodes
+	cfg, _, err := config.Parse(content)
+	if err == nil && (p.template == nil || p.Base != "") { // a node's file may name files that are only on the nodes
 		err = cfg.Validate()
 	}
 	if err != nil {
 		return nil, fmt.Errorf("configuration of %s: %w", n.Name, err)
 	}
-	return file.Bytes(), nil
+	maps.Copy(files, p.WebFiles)
+	files[NodeFile] = content
+	return files, nil
+}
+
+func encode(root *yaml.Node) ([]byte, error) {
+	var file bytes.Buffer
+	encoder := yaml.NewEncoder(&file)
+	encoder.SetIndent(2)
+	err := errors.Join(encoder.Encode(root), encoder.Close())
+	return file.Bytes(), err
 }
 
 // findOrAddKey returns the value of a key such as cluster.tls.ca_file. It adds the keys that are missing.

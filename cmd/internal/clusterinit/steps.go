@@ -1,6 +1,7 @@
 package clusterinit
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -28,7 +29,7 @@ type nextSteps struct {
 // cluster it then shows how to connect Prometheus, and for an existing cluster what must be updated.
 func PrintNextSteps(out io.Writer, plan *Plan, proxy HAProxy, updates []Update) {
 	s := nextSteps{out: out, plan: plan, proxy: proxy}
-	s.nodes = plan.arrivals()
+	s.nodes = plan.Arrivals()
 	s.full, s.witnesses = splitByRole(s.nodes)
 	var written []string
 	for _, n := range s.plan.Added {
@@ -36,6 +37,10 @@ func PrintNextSteps(out io.Writer, plan *Plan, proxy HAProxy, updates []Update) 
 	}
 	if s.proxy.IsNew {
 		written = append(written, s.pathOf(HAProxyFile))
+	}
+	if len(plan.Existing) == 0 {
+		written = append(written, s.pathOf(PrometheusDir)+"/")
+		updates = slices.DeleteFunc(slices.Clone(updates), func(u Update) bool { return u.failed == nil })
 	}
 	if len(written) > 0 {
 		fmt.Fprintf(s.out, "Wrote %s. Keep this directory to add nodes later. Do not copy %s to any node.\n",
@@ -73,21 +78,14 @@ func (s nextSteps) pathOf(parts ...string) string {
 	return humanize.ShellWord(filepath.Join(append([]string{s.plan.Dir}, parts...)...))
 }
 
-// printOtherFiles lists the files that a copied configuration refers to, and that `cluster init` does not write.
+// printOtherFiles lists the files that the template refers to, and that are not in the new folders.
 func (s nextSteps) printOtherFiles() {
-	var lines []string
-	for key, path := range s.plan.files {
-		isForDelivery := strings.HasPrefix(key, "remote_write") || strings.HasPrefix(key, "verify.")
-		if !strings.HasPrefix(key, "cluster.tls.") && (len(s.full) > 0 || !isForDelivery) {
-			lines = append(lines, fmt.Sprintf("    %s (%s)\n", humanize.Printable(path), key))
-		}
+	if len(s.plan.notCopied) > 0 {
+		fmt.Fprintln(s.out, "\nThese files were not copied. Install them on the nodes, with any files that they refer to:")
 	}
-	if len(lines) == 0 || len(s.plan.Added) == 0 {
-		return
+	for _, path := range slices.Compact(slices.Sorted(slices.Values(s.plan.notCopied))) {
+		fmt.Fprintf(s.out, "    %s\n", humanize.Printable(path))
 	}
-	slices.Sort(lines)
-	fmt.Fprintf(s.out, "\nEach new node also needs these files, and any files that they refer to. Copy them from %s.\n"+
-		"Relative paths start at the node's %s:\n%s", s.plan.model.Name, NodeFile, strings.Join(lines, ""))
 }
 
 func (s nextSteps) printLocalStart() {
@@ -104,7 +102,7 @@ func (s nextSteps) printStart() {
 	for _, n := range s.nodes {
 		files := s.pathOf(n.Name)
 		if len(s.plan.Existing) == 0 && !n.isWitness {
-			files += " " + s.pathOf(HAProxyFile)
+			files += " " + s.pathOf(HAProxyFile) + " " + s.pathOf(PrometheusDir)
 		}
 		fmt.Fprintf(s.out, "  scp -r %s %s\n", files, humanize.ShellWord(net.JoinHostPort(n.Host(), "")))
 	}
@@ -116,6 +114,10 @@ func (s nextSteps) printStart() {
 	first := s.nodes[0]
 	fmt.Fprintf(s.out, "or without it, as a user who may write to %s:\n  highlander run --config.file %s/%s\n",
 		packagedData, first.Name, NodeFile)
+	if s.plan.IsSecure || s.plan.hasWebFile {
+		fmt.Fprintln(s.out, "\nSee the cluster, on any node:\n  sudo highlander status")
+		return
+	}
 	fmt.Fprintf(s.out, "\nSee the cluster:\n  highlander status --url http://%s\n", first.web)
 }
 
@@ -125,11 +127,19 @@ func (s nextSteps) printHAProxy() {
 	if s.isLocal() {
 		fmt.Fprintf(s.out, "\nStart HAProxy in front of the nodes:\n  haproxy -f %s\n", s.pathOf(HAProxyFile))
 	} else {
-		fmt.Fprintf(s.out, "\nStart HAProxy on the machine of each Prometheus server. It needs %s, and the packages highlander and haproxy:\n"+
-			"  sudo install -D -m 644 -t %s %[1]s && sudo systemctl enable --now highlander-haproxy\n", HAProxyFile, haproxyDir)
+		files := HAProxyFile
+		if s.plan.IsSecure {
+			files += " " + PrometheusDir + "/" + WebCA
+		}
+		fmt.Fprintf(s.out, "\nStart HAProxy on the machine of each Prometheus server, with the packages highlander and haproxy:\n"+
+			"  sudo install -D -m 644 -t %s %s && sudo systemctl enable --now highlander-haproxy\n"+
+			"  sudo install -D -m 640 -g prometheus -t %s %s/*\n", haproxyDir, files, installedPrometheusDir, PrometheusDir)
 	}
-	fmt.Fprintf(s.out, "\nAdd this to each server's configuration; the second server of a pair has highlander_source=b:\n"+
-		"  remote_write:\n    - url: http://%s/api/v1/write?highlander_group=prod&highlander_source=a\n", s.proxy.listen)
+	fmt.Fprintf(s.out, "\nAdd this to each server's configuration; the second server of a pair has highlander_source=b:\n%s",
+		s.plan.prometheusConfiguration(s.proxy.listen))
+	if s.plan.hasWebFile {
+		fmt.Fprintf(s.out, "\nHAProxy and Prometheus also need the TLS settings and logins of web.config_file: %s\n", manualSteps)
+	}
 }
 
 // printUpdates lists the existing files that were changed, and explains the edits that are left to the operator.
@@ -182,7 +192,8 @@ func (s nextSteps) printMovedServers() {
 			servers[i] = strconv.Quote(config.RedactURL(servers[i]))
 		}
 		value := strings.Join(servers, ", ")
-		files[value] = append(files[value], s.pathOf(n.Name, NodeFile))
+		file := humanize.ShellWord(cmp.Or(s.plan.Base, filepath.Join(s.plan.Dir, n.Name, NodeFile)))
+		files[value] = slices.Compact(append(files[value], file))
 	}
 	for _, value := range slices.Sorted(maps.Keys(files)) {
 		fmt.Fprintf(s.out, "\nverify.prometheus still has the old address. If that Prometheus server has moved too, "+
@@ -192,8 +203,11 @@ func (s nextSteps) printMovedServers() {
 
 // printChanges prints what the operator of a running cluster must do with the updated files.
 func (s nextSteps) printChanges() {
-	fmt.Fprintf(s.out, "\nThen install each other node's %s, and %s on each machine that runs HAProxy. Reload them:\n"+
-		"  sudo highlander config reload\n  sudo systemctl reload highlander-haproxy\n", NodeFile, HAProxyFile)
+	fmt.Fprintln(s.out, "\nInstall the updated files on each running node, and reload it:\n  sudo highlander config reload")
+	if s.plan.ChangesNodes() {
+		fmt.Fprintf(s.out, "\nOn each Prometheus machine, install %s and the scrape targets in %s, and run:\n"+
+			"  sudo systemctl reload highlander-haproxy\n", s.pathOf(HAProxyFile), s.pathOf(PrometheusDir, targetsFile))
+	}
 	if len(s.full) > 0 {
 		fmt.Fprintf(s.out, "\nIf your servers have paths instead of HAProxy, update them: %s\n", pathsPage)
 	}

@@ -30,7 +30,8 @@ func (u *Update) LeaveToOperator(cause error) { u.Content, u.failed = nil, cause
 // PrepareUpdates returns the changes to the files of existing nodes and to the HAProxy file, without writing them.
 // The files of moved nodes come last, so that an interrupted command can be repeated.
 func PrepareUpdates(plan *Plan, proxy HAProxy) ([]Update, error) {
-	var updates, last []Update
+	var last []Update
+	updates := plan.updateTargets()
 	if !proxy.IsNew && len(plan.Existing) > 0 {
 		edited, ok := plan.editHAProxy(proxy)
 		switch {
@@ -41,7 +42,7 @@ func PrepareUpdates(plan *Plan, proxy HAProxy) ([]Update, error) {
 		}
 	}
 	for _, n := range plan.Existing {
-		needed, err := plan.updateNodeFile(n)
+		needed, err := plan.refreshFolder(n)
 		if err != nil {
 			return nil, err
 		}
@@ -78,7 +79,7 @@ func (p *Plan) updateNodeFile(n Node) ([]Update, error) {
 			byHand += fmt.Sprintf("    %s: %q\n", s.key, s.value)
 		}
 	}
-	join := p.updateJoin(cfg.Cluster.Join, p.arrivals()) // the operator may list the others under other names
+	join := p.updateJoin(cfg.Cluster.Join, p.Arrivals()) // the operator may list the others under other names
 	if len(cfg.Cluster.Join) == 0 {
 		join = p.addresses()
 	}
