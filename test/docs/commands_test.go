@@ -98,7 +98,7 @@ func TestCommandsOnPagesExist(t *testing.T) {
 		}
 		for _, line := range lines {
 			for _, found := range command.FindAllStringSubmatch(comment.ReplaceAllString(line, ""), -1) {
-				check(page, strings.TrimSuffix(found[1], "'")) // the quote ends a command for ssh
+				check(page, strings.TrimRight(found[1], `'"`)) // the quote ends a command for ssh
 				seen++
 			}
 		}

@@ -54,9 +54,10 @@ func TestConfigurationFilesOnPagesAreValid(t *testing.T) {
 	write("azure-secret", "secret")
 	write("east.1.password", "secret")
 	write("lts.password", "secret")
-	write("query.yml", blockAfterMark(t, sitesReference, "direct-query"))
+	write("query.yml", blockAfterMark(t, threeNodesPage, "query"))
 	expect.NoError(t, os.Link(filepath.Join(dir, "ca.crt"), filepath.Join(dir, "web-ca.crt")))
 	expect.NoError(t, os.Link(filepath.Join(dir, "ca.crt"), filepath.Join(dir, "clients-ca.crt")))
+	expect.NoError(t, os.Symlink(".", filepath.Join(dir, "web")))
 	here := strings.NewReplacer("/etc/highlander/", dir+"/", "/var/lib/highlander", dir+"/data")
 	checked := map[string]int{}
 	for _, page := range listPages(t) {
@@ -74,6 +75,7 @@ func TestConfigurationFilesOnPagesAreValid(t *testing.T) {
 			case file["apiVersion"] != nil: // a manifest of Kubernetes
 			case file["prometheus"] != nil: // values of kube-prometheus-stack, which test/packages decodes
 			case file["receivers"] != nil: // TestAlertsArriveOnce starts Alertmanager with it
+			case file["groups"] != nil: // TestSilentSiteAlert evaluates it
 			case file["basic_auth"] != nil: // TestSingleSiteGoesThroughAnOutage passes it to verify
 			case file["basic_auth_users"] != nil:
 				checked["web"]++

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os/exec"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -83,8 +82,6 @@ func TestGettingStartedShowsRealOutput(t *testing.T) {
 func TestClustersPageShowsRealOutput(t *testing.T) {
 	r := harness.NewRig(t, 3).Start()
 	s := newTranscript(t, "docs/guide/clusters.md")
-	workstation := runIn(t, t.TempDir()) // cluster init only writes files
-	s.run(workstation)
 	for i, n := range r.Nodes {
 		s.means(fmt.Sprintf("10.0.0.%d:6746", i+1), n.ClusterAddr)
 	}
@@ -98,19 +95,8 @@ func TestClustersPageShowsRealOutput(t *testing.T) {
 		})
 		return first.Command(args...)
 	})
-	s.forget() // the addresses of cluster init are the page's
-	s.run(workstation)
 	r.Nodes[2].Kill()
 	s.await(first.Command) // it is refused until the leader has missed the node
-}
-
-// runIn returns a runner whose working directory is dir.
-func runIn(t *testing.T, dir string) runner {
-	return func(args ...string) harness.Result {
-		command := exec.Command(harness.Binary(t), args...)
-		command.Dir = dir
-		return harness.Result{Stdout: string(expect.Value(command.Output()))}
-	}
 }
 
 func TestSourcesPageShowsRealOutput(t *testing.T) {

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	clustersGuide = "docs/guide/clusters.md"
-	sourcesGuide  = "docs/guide/sources.md"
+	clustersReference = "docs/clusters.md"
+	sourcesGuide      = "docs/guide/sources.md"
 )
 
 // recipeCluster is a cluster from `cluster init`, with HAProxy in front of it and a Prometheus server as its storage.
@@ -39,7 +39,7 @@ const recipeHosts = "127.27.3."
 
 // try runs a script of the guide in the workstation's directory. Admin commands go to n1.
 func (c *recipeCluster) try(script string) (string, error) {
-	script = strings.NewReplacer("10.0.0.", recipeHosts, "sudo ", "", "PASSWORD", "monitor-secret").Replace(script)
+	script = strings.NewReplacer("10.0.0.", recipeHosts, "sudo ", "").Replace(script)
 	shell := exec.CommandContext(c.t.Context(), "sh", "-ec", script)
 	shell.Dir = c.dir
 	shell.Env = []string{"PATH=" + c.dir + ":" + os.Getenv("PATH"), "HIGHLANDER_STORAGE_PATH=n1/data"}
@@ -131,7 +131,7 @@ const soon = "    queue_config: {batch_send_deadline: 200ms}\n"
 
 // entry returns the guide's remote_write entry, with the login of a user unless that is empty.
 func (s *recipeServer) entry(user string) string {
-	block := replaceTexts(s.t, blockAfterMark(s.t, clustersGuide, "web-login"), "   remote_write:\n", "", "     - url", "  - url",
+	block := replaceTexts(s.t, blockAfterMark(s.t, clustersReference, "web-login"), "   remote_write:\n", "", "     - url", "  - url",
 		"       basic_auth", "    basic_auth", "127.0.0.1", recipeHosts+"9", "/etc/prometheus", s.cluster.dir,
 		"prod", s.group, "source=a", "source="+s.replica, "prometheus.1", user)
 	if user == "" {
@@ -191,17 +191,17 @@ func TestRecipesForSeveralPairs(t *testing.T) {
 	since := time.Now().Add(time.Second)
 
 	t.Log("TLS and logins")
-	web, _, _ := strings.Cut(blockAfterMark(t, clustersGuide, "web-file"), "  prometheus.1:")
+	web, _, _ := strings.Cut(blockAfterMark(t, clustersReference, "web-file"), "  prometheus.1:")
 	web += c.addUser("monitor")
 	first, second := c.addUser("prometheus.1"), c.addUser("prometheus.2")
 	c.write("web.yml", web+first)
 	for name := range c.nodes {
 		file := name + "/highlander.yml"
-		c.write(file, replaceTexts(t, c.read(file), "\nweb:\n", "\n"+blockAfterMark(t, clustersGuide, "web-keys")))
+		c.write(file, replaceTexts(t, c.read(file), "\nweb:\n", "\n"+blockAfterMark(t, clustersReference, "web-keys")))
 	}
 	for range 2 { // as a script that runs twice
 		expectSays(t, c.run(initLine), "nothing was changed")
-		c.run(blockAfterMark(t, clustersGuide, "web-certificate") + blockAfterMark(t, clustersGuide, "web-folders"))
+		c.run(blockAfterMark(t, clustersReference, "web-certificate") + blockAfterMark(t, clustersReference, "web-folders"))
 	}
 	prodA.writeTo(prodA.entry("prometheus.1"))
 	prodB.writeTo(prodB.entry("prometheus.1"))
@@ -214,7 +214,7 @@ func TestRecipesForSeveralPairs(t *testing.T) {
 	c.startProxy()
 	prodA.awaitSent(1)
 	prodB.awaitSent(1)
-	c.await(blockAfterMark(t, clustersGuide, "web-status"), "prod")
+	c.await(replaceTexts(t, blockAfterMark(t, threeNodesPage, "status"), "for-prometheus/", ""), "prod")
 	awaitStatus(t, "http://monitor:monitor-secret@"+recipeHosts+"9:6747/api/v1/write", http.StatusForbidden)
 
 	t.Log("rotate a login")

@@ -8,7 +8,6 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -40,53 +39,17 @@ func TestRemoteSiteRuns(t *testing.T) {
 	}
 }
 
-// The guide's file for a central node is the file of `cluster init`, with the marked lines added.
-func TestCentralFileExtendsClusterInit(t *testing.T) {
-	dir := t.TempDir()
-	harness.MustRun(t, "cluster", "init", "n1=10.0.0.1", "n2=10.0.0.2", "n3=10.0.0.3",
-		"--remote-write.url", "https://metrics.example/api/v1/write", "--dir", dir)
-	written := string(expect.Value(os.ReadFile(filepath.Join(dir, "n1", "highlander.yml"))))
-	commentedOrEmpty := regexp.MustCompile(`(?m)^(.*#.*)?\n`)
-	expect.Equal(t, "the lines without a mark", commentedOrEmpty.ReplaceAllString(blockAfterMark(t, sitesPage, "central"), ""),
-		commentedOrEmpty.ReplaceAllString(written, ""))
-}
-
-// The guide's commands and files give folders that pass `config check` on the workstation.
+// The guide's commands and files give folders that pass `config check`.
 func TestFoldersOfTheSitesGuideAreValid(t *testing.T) {
-	dir := t.TempDir()
-	expect.NoError(t, os.Symlink(harness.Binary(t), filepath.Join(dir, "highlander")))
-	run := func(in, mark string) {
-		shell := exec.CommandContext(t.Context(), "sh", "-ec", blockAfterMark(t, sitesPage, mark))
-		shell.Dir = filepath.Join(dir, in)
-		shell.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH")}
-		if out, err := shell.CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v\n%s", mark, err, out)
-		}
-	}
-	write := func(file, text string) {
-		expect.NoError(t, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600))
-	}
-	// addMarked inserts the marked lines of a block after the unmarked line that precedes them.
-	addMarked := func(file, mark string) {
-		text, previous := string(expect.Value(os.ReadFile(filepath.Join(dir, file)))), ""
-		for line := range strings.Lines(blockAfterMark(t, sitesPage, mark)) {
-			if strings.Contains(line, "# added") {
-				text = replaceTexts(t, text, previous, previous+line)
-			}
-			previous = line
-		}
-		write(file, text)
-	}
-	run(".", "central-init")
-	write("centre/web.yml", blockAfterMark(t, sitesPage, "central-web"))
-	run(".", "site-init")
-	write("east/east.1.password", "secret\n")
-	for i, node := range []string{"a", "b", "witness"} {
-		addMarked(fmt.Sprintf("centre/n%d/highlander.yml", i+1), "central")
-		addMarked("east/"+node+"/highlander.yml", "site")
-	}
-	run("centre", "central-check")
-	run("east", "site-check")
+	c := &recipeCluster{t: t, dir: t.TempDir()}
+	expect.NoError(t, os.Symlink(harness.Binary(t), filepath.Join(c.dir, "highlander")))
+	c.write("web.yml", blockAfterMark(t, sitesPage, "central-web"))
+	c.write("highlander.yml", blockAfterMark(t, sitesPage, "central"))
+	c.run(blockAfterMark(t, sitesPage, "central-init") + "highlander config check n3/highlander.yml")
+
+	c.run("mkdir east && cp web/ca.crt east/web-ca.crt && echo secret >east/east.1.password")
+	c.write("east/highlander.yml", blockAfterMark(t, sitesPage, "site"))
+	c.run("cd east\n" + blockAfterMark(t, threeNodesPage, "init") + "highlander config check n3/highlander.yml")
 }
 
 // The centre shows what the guide says when a site loses its witness. The report survives an election and a restart.
@@ -118,7 +81,6 @@ func TestCentreShowsASiteWithoutItsWitness(t *testing.T) {
 
 	s := newTranscript(t, sitesPage)
 	s.hideVersion()
-	s.means("down: witness", "down: "+witness.ID)
 	for i, n := range c.Nodes {
 		s.means(fmt.Sprintf("10.0.0.%d:6746", i+1), n.ClusterAddr)
 	}
@@ -202,22 +164,19 @@ func asOnThePagesLink(run runner) runner {
 	}
 }
 
-// A site with the reference's files for a single node loses no scrape while its link is down, and prints what the page shows.
+// A site with the guide's files on a single node loses no scrape while its link is down, and prints what the page shows.
 func TestSingleSiteGoesThroughAnOutage(t *testing.T) {
 	t.Parallel()
 	gateway, storageURL := startStorageWithPassword(t, "secret")
 	site := newRemoteSite(t, "east", 20, badlink.Start(t, gateway, badlink.Options{BytesPerSecond: 250_000}))
-	password := []string{"/etc/highlander/lts.password", writeTempFile(t, "lts.password", "secret\n")}
-	query := writeTempFile(t, "query.yml", replaceTexts(t, blockAfterMark(t, sitesReference, "direct-query"), password...))
-	configure(t, site.node, replaceTexts(t, blockAfterMark(t, sitesReference, "direct"), append(password,
-		"/etc/highlander/query.yml", query, "https://metrics.example", "http://"+site.link.Address(),
-		"a:9090", site.a.web, "b:9090", site.b.web, "25GiB", "1GiB")...))
+	configure(t, site.node, replaceTexts(t, site.baseFile("http://"+site.link.Address()), "25GiB", "1GiB",
+		"compression: zstd", "out_of_order_time_window: 7d", "batch_send_deadline: 2m", ""))
 	s := newTranscript(t, sitesReference)
 	s.hideVersion()
 	s.means("127.0.0.1:6746", site.node.ClusterAddr)
 	s.means("https://metrics.example", "http://"+site.link.Address())
-	s.means("a:9090", site.a.web)
-	s.means("b:9090", site.b.web)
+	s.means("10.0.0.1:9090", site.a.web)
+	s.means("10.0.0.2:9090", site.b.web)
 
 	site.node.Start().WaitReady()
 	site.a.start()

@@ -60,13 +60,8 @@ func startCentre(t *testing.T, nodes int) *centre {
 	return c
 }
 
-// sharedSettings returns the page's file for a central node, without the keys that differ from node to node.
 func (c *centre) sharedSettings() string {
-	var file harness.Map
-	text := c.block("central", "web.yml", c.dir+"/web.yml", "https://metrics.example", "http://"+c.toStorage.Address(),
-		"  listen_address: :6745\n", "")
-	expect.NoError(c.t, yaml.Unmarshal([]byte(text), &file))
-	return string(expect.Value(yaml.Marshal(harness.Map{"web": file["web"], "remote_write": file["remote_write"]})))
+	return c.block("central", "web.yml", c.dir+"/web.yml", "https://metrics.example", "http://"+c.toStorage.Address())
 }
 
 // RoundTrip sends the harness' requests as the user monitor.
@@ -89,7 +84,7 @@ func (c *centre) writeFile(name, text string) (path string) {
 
 // setUsers writes web.yml, and a password file for each user.
 func (c *centre) setUsers(users ...string) {
-	web := strings.SplitAfter(c.block("central-web"), "basic_auth_users:\n")[0]
+	web := strings.SplitAfter(c.block("central-web", "web/", ""), "basic_auth_users:\n")[0]
 	for _, user := range append(users, "monitor") {
 		password := "secret of " + user
 		c.writeFile(user+".password", password)
@@ -155,13 +150,24 @@ func newRemoteSite(t *testing.T, name string, series int, link *badlink.Link) *r
 	s.Cluster = harness.ClusterOf(t, s.node)
 	scrapes := fmt.Sprintf("scrape_configs: [{job_name: clock, scrape_interval: %ds, static_configs: [{targets: [%q]}]}]\n",
 		scrapeSeconds, harness.StartExporter(t, series).Address)
-	newServer := func(replica string) *guideServer {
-		return newGuideServer(t, name+"-"+replica, scrapes+replaceTexts(t, blockAfterMark(t, sitesPage, "site-prometheus"),
-			"127.0.0.1:6747", s.node.Web, "east", name, "__replica__: a", "__replica__: "+replica))
+	head, _, _ := strings.Cut(blockAfterMark(t, threeNodesPage, "prometheus"), "    basic_auth")
+	newServer := func(source string) *guideServer {
+		return newGuideServer(t, name+"-"+source, scrapes+replaceTexts(t, head,
+			"127.0.0.1:6747", s.node.Web, "east", name, "source=a", "source="+source))
 	}
 	s.a = newServer("a")
 	s.b = newServer("b")
 	return s
+}
+
+// baseFile returns the highlander.yml of threeNodesPage for this site, without automatic runs of verify and refill.
+func (s *remoteSite) baseFile(storageURL string) string {
+	t := s.a.t
+	password := []string{"lts.password", writeTempFile(t, "lts.password", "secret\n")}
+	query := writeTempFile(t, "query.yml", replaceTexts(t, blockAfterMark(t, threeNodesPage, "query"), password...))
+	file, _, _ := strings.Cut(blockAfterMark(t, threeNodesPage, "base"), "  every:")
+	return replaceTexts(t, file, append(password, "query.yml", query, "https://metrics.example", storageURL,
+		"10.0.0.1:9090", s.a.web, "10.0.0.2:9090", s.b.web)...)
 }
 
 // newSite prepares a site that writes to one central node. It starts no process.
@@ -171,11 +177,8 @@ func (c *centre) newSite(name string, to *harness.Node) *remoteSite {
 
 func (c *centre) newSiteWith(name string, to *harness.Node, series int, o badlink.Options) *remoteSite {
 	s := newRemoteSite(c.t, name, series, badlink.Start(c.t, to.Web, o))
-	c.writeFile("lts.password", "secret") // the storage ignores it
-	c.writeFile("query.yml", replaceTexts(c.t, blockAfterMark(c.t, sitesReference, "direct-query"), "/etc/highlander", c.dir))
-	_, verify, _ := strings.Cut(blockAfterMark(c.t, sitesReference, "direct"), "\nverify:")
-	s.config = c.siteDestination(name, s.link.Address()) + replaceTexts(c.t, "verify:"+verify,
-		"/etc/highlander", c.dir, "https://metrics.example", "http://"+c.storage.Web, "a:9090", s.a.web, "b:9090", s.b.web)
+	_, verify, _ := strings.Cut(s.baseFile("http://"+c.storage.Web), "\nverify:")
+	s.config = c.siteDestination(name, s.link.Address()) + "verify:" + verify
 	configure(c.t, s.node, s.config)
 	return s
 }

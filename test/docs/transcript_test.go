@@ -39,9 +39,6 @@ func (s *transcript) means(onPage, inTest string) {
 	s.toPage = append(s.toPage, inTest, onPage)
 }
 
-// forget ends what means has said.
-func (s *transcript) forget() { s.toTest, s.toPage = nil, nil }
-
 // argumentsOf returns the words of a command line of the page, as the test must run it.
 func (s *transcript) argumentsOf(line string) []string {
 	return strings.Fields(strings.NewReplacer(s.toTest...).Replace(line))
