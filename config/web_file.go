@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -38,6 +37,15 @@ type WebFile struct {
 // HasTLS says whether the file turns TLS on.
 func (f *WebFile) HasTLS() bool { return f.TLS.CertFile != "" || f.TLS.Cert != "" }
 
+// CheckAllowedNames returns an error if client_allowed_sans would trust the names in a certificate that no CA has signed.
+func (f *WebFile) CheckAllowedNames() error {
+	if f.TLS.AllowedNames == nil || f.TLS.ClientAuth == "RequireAndVerifyClientCert" {
+		return nil
+	}
+	return fmt.Errorf("with client_allowed_sans, expected client_auth_type RequireAndVerifyClientCert and client_ca_file, "+
+		"got %q: anybody can create a self-signed certificate with an allowed name", f.TLS.ClientAuth)
+}
+
 // ParseWebFile reads the content of a web configuration file.
 func ParseWebFile(content []byte) (*WebFile, error) {
 	file := new(WebFile)
@@ -49,11 +57,14 @@ func ParseWebFile(content []byte) (*WebFile, error) {
 	}
 	var doc yaml.Node
 	if yaml.Unmarshal(content, &doc) == nil { // a syntax error is reported below
+		if len(doc.Content) == 0 || doc.Content[0].Tag == "!!null" { // as after a failed copy or template
+			return nil, errors.New("the file is empty: expected TLS settings or users, or {} for neither")
+		}
 		if err := new(decoder).checkAliases(&doc); err != nil {
 			return nil, err
 		}
 	}
-	if err := cmp.Or(yaml.Unmarshal(content, file), strict.Decode(new(web.Config))); err != nil && !errors.Is(err, io.EOF) {
+	if err := cmp.Or(yaml.Unmarshal(content, file), strict.Decode(new(web.Config))); err != nil {
 		return nil, errors.New(quotedPattern.ReplaceAllString(err.Error(), "")) // the text may contain the hash of a password
 	}
 	return file, nil
@@ -95,6 +106,9 @@ func validateWebFile(c *checker) {
 	var file *WebFile
 	if err == nil {
 		file, err = ParseWebFile(content)
+	}
+	if err == nil {
+		err = file.CheckAllowedNames()
 	}
 	switch {
 	case err != nil:

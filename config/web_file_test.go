@@ -10,6 +10,7 @@ import (
 
 func TestWebFileIsValidated(t *testing.T) {
 	const users = "basic_auth_users: {team-a: $2y$10$hash}\n"
+	const names = "tls_server_config: {client_allowed_sans: [agent], client_auth_type: "
 	for _, tt := range []struct{ file, web, want string }{
 		{users, "", ""},
 		{users + "rate_limit: {interval: 1s, burst: 5}", "", "line 2: web.config_file: expected no rate_limit in "},
@@ -18,6 +19,12 @@ func TestWebFileIsValidated(t *testing.T) {
 		{users, "permissions: [{users: [team-a]}, {users: ['team-*', '*']}]", ""},
 		{users, "permissions: [{users: [team-a]}, {users: [tema-b]}]", `web.permissions[1].users: expected a user of basic_auth_users in `},
 		{users, "permissions: [{certificates: [a]}]", "web.permissions[0].certificates: expected client_auth_type"},
+		{"\n", "", "web.yml: the file is empty"},
+		{"# basic_auth_users:\n---\n", "", "web.yml: the file is empty"},
+		{"{}", "", ""},
+		{names + "RequireAndVerifyClientCert}", "", ""},
+		{names + "RequireAnyClientCert}", "", "expected client_auth_type RequireAndVerifyClientCert"},
+		{names + "RequireClientCert}", "", "expected client_auth_type RequireAndVerifyClientCert"},
 		{"", "permissions: [{users: [team-a]}]", ""},
 	} {
 		path := filepath.Join(t.TempDir(), "web.yml")

@@ -205,13 +205,21 @@ func TestWebFileChangesWhileTheNodeRuns(t *testing.T) {
 	cert, key := selfSigned(t, "agent")
 	text := webUsers + "tls_server_config:\n cert_file: " + cert + "\n key_file: " + key + "\n"
 	web := writeFile(t, filepath.Join(t.TempDir(), "web.yml"), text) // start has no client certificate
-	text += " client_auth_type: RequireAnyClientCert\n"
+	unverified := text + " client_auth_type: RequireAnyClientCert\n client_allowed_sans: [agent]"
+	text += " client_ca_file: " + cert + "\n client_auth_type: RequireAndVerifyClientCert\n"
 	n := start(t, withDestination(newStorage(t).URL)+"web: {config_file: "+web+"}\n")
 	n.client.Transport = &http.Transport{TLSClientConfig: &tls.Config{
 		InsecureSkipVerify: true, Certificates: []tls.Certificate{expect.Value(tls.LoadX509KeyPair(cert, key))},
 	}}
 	writeFile(t, web, text+" client_allowed_sans: [agent]")
 	expect.Equal(t, "status with an allowed name", n.write("", 1), http.StatusNoContent)
+	writeFile(t, web, unverified)
+	trusted := n.client.Transport
+	n.client.Transport = &http.Transport{TLSClientConfig: &tls.Config{
+		InsecureSkipVerify: true, Certificates: []tls.Certificate{expect.Value(tls.LoadX509KeyPair(selfSigned(t, "agent")))},
+	}}
+	expect.Equal(t, "status with that name, but without the CA's signature", n.write("", 2), http.StatusForbidden)
+	n.client.Transport = trusted
 	writeFile(t, web, text+" client_allowed_sans: [other]")
 	expect.Equal(t, "status after its removal", n.write("", 2), http.StatusForbidden)
 	writeFile(t, key, "no key")

@@ -63,6 +63,9 @@ const wrongLoginsMax = 1000
 
 func parseWebFile(content []byte) (*webFile, error) {
 	parsed, err := config.ParseWebFile(content)
+	if err == nil {
+		err = parsed.CheckAllowedNames()
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -97,11 +100,11 @@ func (f *webFile) rememberLogin(user string, login loginHash, isRight bool) {
 }
 
 // allowsCertificate checks client_allowed_sans. The toolkit does that only in a full handshake, so not for an open connection or a resumed
-// session.
+// session. It also follows a new version of the file that is refused here, so the certificate may not have been verified.
 func (f *webFile) allowsCertificate(state *tls.ConnectionState) bool {
 	if f.TLS.AllowedNames == nil || state == nil {
 		return true
 	}
 	toolkit := web.TLSConfig{ClientAllowedSans: f.TLS.AllowedNames}
-	return len(state.PeerCertificates) > 0 && toolkit.VerifyPeerCertificate([][]byte{state.PeerCertificates[0].Raw}, nil) == nil
+	return len(state.VerifiedChains) > 0 && toolkit.VerifyPeerCertificate([][]byte{state.PeerCertificates[0].Raw}, nil) == nil
 }

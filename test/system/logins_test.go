@@ -17,7 +17,7 @@ func TestFollowerWithOtherLoginsIsReportedAndExplainsItsGap(t *testing.T) {
 	r := harness.NewRig(t, 3)
 	dir := t.TempDir()
 	for _, n := range r.Nodes {
-		expect.NoError(t, os.WriteFile(filepath.Join(dir, n.ID), nil, 0o600))
+		expect.NoError(t, os.WriteFile(filepath.Join(dir, n.ID), []byte("{}"), 0o600))
 		n.Set("web", "config_file", filepath.Join(dir, n.ID))
 	}
 	r.Start().WaitVoters(3)
