@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -18,7 +19,7 @@ import (
 	"github.com/highlander-io/highlander/internal/wire"
 )
 
-// Prometheus drops the samples of a request that is denied with 401 or 403. If such a request names a known source,
+// Prometheus drops the samples of a request that gets any 4xx status. If such a request names a known source,
 // the gap that follows gets the cause fsm.CauseRejected. One request per gap is enough for that. Anybody can send
 // them, so a node examines only a sample of them, within limits that are separate from those of accepted writes.
 
@@ -50,15 +51,19 @@ func newDeniedSampler() *deniedSampler {
 	return s
 }
 
-// ObserveDenied examines a request that the web port is about to deny with 401 or 403. It may read the body, and writes
+// ObserveDenied examines a request that is about to get a 4xx status for all its samples. It may read the body, and writes
 // no response. It reports whether the request names a known source.
 func (h *Handler) ObserveDenied(w http.ResponseWriter, r *http.Request) bool {
 	rq := newRequest(h.options.Load())
-	if mayBeProbe(r) || rq.identify(r, false, h.state) != nil || !h.denied.limiter.Allow() {
+	if mayBeProbe(r) || rq.readNames(r, h.state) != nil || !h.denied.limiter.Allow() {
 		return false
 	}
 	identities := []wire.Identity{{}} // only the leader can decode a compact body
-	if rq.From.Source == "" && !rq.isCompact {
+	if rq.From.Source == "" && !isCompact(r.Header) {
+		rq.Protocol = wire.V1
+		if strings.Contains(r.Header.Get("Content-Type"), protoV2) { // the rest of the header may be why it is denied
+			rq.Protocol = wire.V2
+		}
 		identities = h.denied.readIdentities(w, r, rq)
 	}
 	var groups []fsm.GroupID
@@ -100,7 +105,7 @@ func (s *deniedSampler) readIdentities(w http.ResponseWriter, r *http.Request, r
 	return slices.Clone(identities[:min(len(identities), deniedSourcesMax)])
 }
 
-// observeForbidden records that web.permissions has denied the samples of a source.
+// observeForbidden records that the leader has denied or rejected all samples of a source's request.
 func (h *Handler) observeForbidden(l *leadership, from tracker.Request) {
 	if h.isKnownSource(from) {
 		l.gaps.ObserveDenial(from.Group)

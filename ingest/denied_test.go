@@ -17,7 +17,7 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-// deny is what the web port does with a request that has a wrong password.
+// deny is what the web port does with a request that it rejects, as for a wrong password.
 func (n *node) deny(body []byte, change ...func(*http.Request)) {
 	n.ObserveDenied(httptest.NewRecorder(), newPost(body, change...))
 }
@@ -42,6 +42,7 @@ func (c *cluster) gapCauses() string {
 func TestCauseOfAGapWithDeniedRequests(t *testing.T) {
 	t.Parallel()
 	guest := sentBy(ingest.Client{User: "guest"})
+	badSeries := []string{"__name__", "m", "twice", "1", "twice", "2"}
 	withoutGuests := func(o *ingest.Options) {
 		all := []string{"*"}
 		o.Permissions = []ingest.Permission{{Users: []string{"guest"}}, {Users: all, Tenants: all, Groups: all}}
@@ -64,6 +65,25 @@ func TestCauseOfAGapWithDeniedRequests(t *testing.T) {
 		}},
 		"403 for a relay": {want: fsm.CauseRejected, send: func(c *cluster, n *node) {
 			n.expect(403, c.labelledBy(wire.V1, "g", "x", "a"), guest)
+		}},
+		"415 for an encoding": {want: fsm.CauseRejected, send: func(c *cluster, n *node) {
+			n.deny([]byte("gzip"), by("g", "a"), set("Content-Encoding", "gzip"))
+		}},
+		"415 for a mode, named by labels": {want: fsm.CauseRejected, send: func(c *cluster, n *node) {
+			const unknownMode = "application/x-protobuf;proto=io.prometheus.write.v2.Request;mode=new"
+			n.deny(c.labelledBy(wire.V2, "g", "a"), set("Content-Type", unknownMode))
+		}},
+		"400 for a header": {want: fsm.CauseRejected, send: func(c *cluster, n *node) {
+			n.expect(400, c.labelledBy(wire.V1, "g", "a"), set("X-Highlander-Weight", "heavy"))
+		}},
+		"400 for a body": {want: fsm.CauseRejected, send: func(c *cluster, n *node) {
+			n.expect(400, []byte("no Snappy"), by("g", "a"))
+		}},
+		"400 for all series": {want: fsm.CauseRejected, send: func(c *cluster, n *node) {
+			n.expect(400, labelled(c, wire.V1, c.now(), badSeries), by("g", "a"))
+		}},
+		"400 for some series": {want: fsm.CauseSilent, send: func(c *cluster, n *node) {
+			n.expect(400, labelled(c, wire.V1, c.now().Add(-10*time.Minute), badSeries, []string{"__name__", "m"}), by("g", "a"))
 		}},
 		"unknown sources, groups and tenants": {want: fsm.CauseSilent, send: func(c *cluster, n *node) {
 			n.deny(c.sample("__name__", "m"), by("g", "x"))

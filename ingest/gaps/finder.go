@@ -146,7 +146,7 @@ func (f *Finder) ObserveExcerpt(o commit.Origin, part wire.Part, present int64) 
 	f.findOrAdd(o.Source.Group).observeExcerpt(part, o.Protocol, present, f.deps.Now())
 }
 
-// ObserveDenial records that a request in the name of one of the group's sources got 401 or 403. Any client can claim
+// ObserveDenial records that a request in the name of one of the group's sources got a 4xx status. Any client can claim
 // that name, so this only decides the cause of a gap: it neither opens one, nor delays it, nor ends a silence.
 func (f *Finder) ObserveDenial(id fsm.GroupID) {
 	f.mu.RLock()

@@ -247,7 +247,7 @@ func (g *group) reviewIdle(scrapes []scrape, now time.Time) {
 
 // causeAt returns the cause of a gap that begins at from. highlander is the cause if it was unavailable (until
 // awayUntil) or rejected writes (until rejectedUntil) after the gap began, and before it saw the group fall silent.
-// A 401 or 403 also counts after that, because it shows that a source is sending again. Otherwise the sources were
+// A 4xx status also counts after that, because it shows that a source is sending again. Otherwise the sources were
 // silent. If an election is followed by rejections, the longer of the two is the cause.
 func (g *group) causeAt(from int64) string {
 	switch {

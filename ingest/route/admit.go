@@ -182,6 +182,9 @@ func (r *Router) write(ctx context.Context, rq *Request, turn merge.Turn) (Answe
 	if rejected := written.Unwritten.Rejections; len(rejected) > 0 {
 		a.Outcome, a.Reason = rq.outcomeOfBadSeries(rejected, len(rq.Scan.Series))
 	}
+	if a.Outcome == Rejected && rq.Scan.Counts.Samples() == 0 {
+		r.deps.Denied(rq.From)
+	}
 	return a, nil
 }
 

@@ -42,7 +42,7 @@ type Deps struct {
 	// Confirm returns nil if a majority confirms that no other leader was elected before the call.
 	Confirm         func(context.Context) error
 	GroupGate       func(fsm.GroupID) error // returns an error while this group cannot write, but others can
-	Denied          func(tracker.Request)   // is told of each source whose samples get 403
+	Denied          func(tracker.Request)   // is told of each source whose samples all get 400 or 403
 	Now             func() time.Time
 	StandbysDecoded prometheus.Counter
 }

@@ -28,8 +28,6 @@ type credentials struct {
 	key        []byte
 	matches    func(hash, password string) bool
 
-	observeDenied func(http.ResponseWriter, *http.Request) bool // may be nil
-
 	// Each client address belongs to one of these queues. Passwords that are not remembered are checked one at a time in each queue. So a
 	// flood of them delays only the addresses of one queue.
 	queues [256]passwordQueue
@@ -54,7 +52,7 @@ func (c *credentials) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(name, value)
 	}
 	if !file.allowsCertificate(r.TLS) {
-		c.deny(w, r, http.StatusForbidden, "client_allowed_sans no longer names this certificate")
+		rejectRequest(w, http.StatusForbidden, "client_allowed_sans no longer names this certificate")
 		return
 	}
 	var client ingest.Client
@@ -72,7 +70,7 @@ func (c *credentials) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		case !isRight:
 			w.Header().Set("WWW-Authenticate", "Basic")
-			c.deny(w, r, http.StatusUnauthorized, "Unauthorized")
+			rejectRequest(w, http.StatusUnauthorized, "Unauthorized")
 			return
 		}
 		client.User, _, _ = r.BasicAuth()
@@ -85,15 +83,6 @@ func (c *credentials) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		client.Certificates = append(client.Certificates, certificate.DNSNames...)
 	}
 	c.next.ServeHTTP(w, r.WithContext(ingest.WithClient(r.Context(), client)))
-}
-
-// deny rejects a request because of its password or its certificate.
-func (c *credentials) deny(w http.ResponseWriter, r *http.Request, status int, text string) {
-	isOfKnownSource := c.observeDenied != nil && c.observeDenied(w, r)
-	if answer, isWatched := w.(*answerRecorder); isWatched {
-		answer.isOfKnownSource = isOfKnownSource
-	}
-	rejectRequest(w, status, text)
 }
 
 // isProbe says whether a request without a password asks for one of the probe paths, in its plain spelling.

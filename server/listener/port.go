@@ -30,8 +30,8 @@ type Port struct {
 	// ProbePaths respond with their status alone to a GET or HEAD request without a password. Set it before Serve.
 	ProbePaths []string
 
-	// ObserveDenied, if set before Serve, gets each request before this port responds with 401 or 403. It
-	// reports whether the request names a known source.
+	// ObserveDenied, if set before Serve together with Rejections, gets each write before this port responds with a
+	// status from 401 to 499. It reports whether the request names a known source.
 	ObserveDenied func(http.ResponseWriter, *http.Request) bool
 
 	name        string // name of the port in errors
@@ -81,13 +81,13 @@ func (p *Port) serve(configFile string, logger *slog.Logger) error {
 		}
 		checked := newCredentials(files, routes)
 		checked.probePaths = p.ProbePaths
-		checked.observeDenied = p.ObserveDenied
 		p.server.Handler = checked // instead of the toolkit's handler
 		p.files.Store(files)
 	}
 	p.isServing.Store(true)
 	if p.Rejections != nil {
 		p.Rejections.isUser = p.isUser
+		p.Rejections.observeDenied = p.ObserveDenied
 		p.server.Handler = p.Rejections.watchAnswers(p.server.Handler)
 	}
 	p.server.Handler = ingest.Advertise(p.server.Handler)

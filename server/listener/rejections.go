@@ -30,7 +30,7 @@ type Rejection struct {
 	User, Group string
 	// IsRetried is set for a run whose senders keep the rejected samples, and send them again.
 	IsRetried bool
-	// HasKnownSource is set if a request with a wrong login has named a source of the cluster.
+	// HasKnownSource is set if a rejected request has named a source of the cluster.
 	HasKnownSource bool
 }
 
@@ -38,7 +38,9 @@ type Rejection struct {
 type Rejections struct {
 	Now func() time.Time
 
-	isUser func(name string) bool // set by Port.Serve
+	// Port.Serve sets these.
+	isUser        func(name string) bool
+	observeDenied func(http.ResponseWriter, *http.Request) bool
 
 	mu       sync.Mutex
 	byStatus map[runKey]Rejection
@@ -63,12 +65,14 @@ func (r *Rejections) isOver(run Rejection) bool { return r.Now().Sub(run.Last) >
 // Nor does zstd: vmagent tries it first, and then sends the same samples with Snappy.
 func (r *Rejections) watchAnswers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
-		if coding := request.Header.Get("Content-Encoding"); request.Method != http.MethodPost || coding == "" || coding == "zstd" {
+		if request.Method != http.MethodPost {
 			next.ServeHTTP(w, request)
 			return
 		}
-		answer := &answerRecorder{ResponseWriter: w}
-		if next.ServeHTTP(answer, request); answer.isRejection() && !answer.isAboutCompact(request) {
+		answer := &answerRecorder{ResponseWriter: w, request: request, observeDenied: r.observeDenied}
+		next.ServeHTTP(answer, request)
+		coding := request.Header.Get("Content-Encoding")
+		if coding != "" && coding != "zstd" && answer.isRejection() && !answer.isAboutCompact(request) {
 			r.noteAnswer(answer, request)
 		}
 	})
@@ -101,6 +105,8 @@ type answerRecorder struct {
 	status int
 	reason []byte
 
+	request         *http.Request
+	observeDenied   func(http.ResponseWriter, *http.Request) bool // may be nil
 	isOfKnownSource bool
 }
 
@@ -116,8 +122,19 @@ func (a *answerRecorder) isAboutCompact(request *http.Request) bool {
 	return false
 }
 
+// losesAllSamples reports whether the sender neither has any sample accepted, nor sends them again in another encoding.
+// A 400 may be for a single series, which only ingest knows.
+func (a *answerRecorder) losesAllSamples() bool {
+	isAboutZstd := a.status == http.StatusUnsupportedMediaType && a.request.Header.Get("Content-Encoding") == "zstd"
+	isOfEncoding := isAboutZstd || a.status == http.StatusPreconditionFailed || a.isAboutCompact(a.request)
+	return a.isRejection() && a.status != http.StatusBadRequest && !isOfEncoding
+}
+
 func (a *answerRecorder) WriteHeader(status int) {
 	a.status = status
+	if a.observeDenied != nil && a.losesAllSamples() { // the body cannot be read after the response has begun
+		a.isOfKnownSource = a.observeDenied(a.ResponseWriter, a.request)
+	}
 	a.ResponseWriter.WriteHeader(status)
 }
 
