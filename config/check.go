@@ -397,6 +397,9 @@ func (c *Config) visitVerifyFiles(visit func(key, path string)) {
 		}
 	}
 	visitIfSet("verify.prometheus_http_config", c.Verify.PrometheusHTTPConfig)
+	for i, s := range c.Verify.Prometheus {
+		visitIfSet(fmt.Sprintf("verify.prometheus[%d].http_config", i), s.HTTPConfig)
+	}
 	visitIfSet("verify.query_http_config", c.Verify.QueryHTTPConfig)
 	for i, r := range c.RemoteWrite {
 		visitIfSet(destinationKey(i, "verify.query_http_config"), r.storageVerify().QueryHTTPConfig)

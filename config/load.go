@@ -177,6 +177,7 @@ func (c *Config) setDirectory(dir string) {
 	} {
 		*path = promconfig.JoinDir(dir, *path)
 	}
+	c.Verify.Prometheus = c.Verify.Prometheus.withPaths(func(path string) string { return promconfig.JoinDir(dir, path) })
 	for i := range c.RemoteWrite {
 		c.RemoteWrite[i].SetDirectory(dir)
 		if v := c.RemoteWrite[i].Verify; v != nil {

@@ -38,6 +38,8 @@ func scalars(c config.Config) (keys []string, values map[string]string) {
 	walk = func(section reflect.Value, prefix string) {
 		for field, value := range section.Fields() {
 			switch key := prefix + keyOf(field); {
+			case field.Type == reflect.TypeFor[config.VerifyServers]():
+				keys, values[key] = append(keys, key), fmt.Sprint(value)
 			case !field.IsExported() || value.Kind() == reflect.Slice && field.Type.Elem().Kind() == reflect.Struct:
 			case value.Kind() == reflect.Struct:
 				walk(value, key+".")

@@ -20,14 +20,14 @@ import (
 // passes them to those commands, and never calls these URLs automatically. The keys that also exist in StorageVerify
 // apply to one destination only; see Config.VerifyOf.
 type Verify struct {
-	Prometheus           []string `yaml:"prometheus,flow"`
-	PrometheusHTTPConfig string   `yaml:"prometheus_http_config"` // path of a file
-	QueryURL             string   `yaml:"query_url"`
-	QueryHTTPConfig      string   `yaml:"query_http_config"` // path of a file
-	Destination          string   `yaml:"destination"`
-	RemoteWrite          string   `yaml:"remote_write"`
-	Tenant               string   `yaml:"tenant"`
-	Ignore               []string `yaml:"ignore,flow,omitempty"` // series selectors
+	Prometheus           VerifyServers `yaml:"prometheus,flow"`
+	PrometheusHTTPConfig string        `yaml:"prometheus_http_config"` // path of a file
+	QueryURL             string        `yaml:"query_url"`
+	QueryHTTPConfig      string        `yaml:"query_http_config"` // path of a file
+	Destination          string        `yaml:"destination"`
+	RemoteWrite          string        `yaml:"remote_write"`
+	Tenant               string        `yaml:"tenant"`
+	Ignore               []string      `yaml:"ignore,flow,omitempty"` // series selectors
 
 	Every      Duration `yaml:"every,omitempty"`       // how often the leader runs verify; 0: never
 	RefillGaps bool     `yaml:"refill_gaps,omitempty"` // the leader runs refill for the gaps that highlander has caused
@@ -39,9 +39,10 @@ const ignoreKey = "verify.ignore"
 // or refill automatically, they must name the servers and the storage.
 func validateVerify(c *checker) {
 	v := c.Verify
-	for i, address := range v.Prometheus {
+	addresses := v.Prometheus.URLs()
+	for i, address := range addresses {
 		c.validateShownURL("verify.prometheus", address, "http://a:9090", "verify.prometheus_http_config")
-		if slices.Contains(v.Prometheus[:i], address) {
+		if slices.Contains(addresses[:i], address) {
 			c.fail("verify.prometheus", "expected each server once, got %q twice", ShowURL(address))
 		}
 	}
@@ -92,6 +93,7 @@ func (c *checker) validateShownURL(key, raw, example, fileKey string) {
 
 // withAbsolutePaths returns the section with absolute file paths, for a command that runs in another directory.
 func (v Verify) withAbsolutePaths() Verify {
+	v.Prometheus = v.Prometheus.withPaths(absolutePath)
 	v.PrometheusHTTPConfig = absolutePath(v.PrometheusHTTPConfig)
 	v.QueryHTTPConfig = absolutePath(v.QueryHTTPConfig)
 	return v

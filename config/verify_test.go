@@ -57,7 +57,7 @@ func TestEachDestinationHasItsOwnStorage(t *testing.T) {
 		`{prometheus: [p], every: 1h, destination: first, query_url: "http://a", tenant: a, ignore: [go_info]}`))
 	for name, want := range map[string]string{"first": "http://a a [go_info] [p]", "second": "http://b  [up] [p]", "gone": "  [] [p]"} {
 		v := c.VerifyOf(name)
-		expect.Equal(t, name, fmt.Sprintf("%s %s %v %v", v.QueryURL, v.Tenant, v.Ignore, v.Prometheus), want)
+		expect.Equal(t, name, fmt.Sprintf("%s %s %v %v", v.QueryURL, v.Tenant, v.Ignore, v.Prometheus.URLs()), want)
 	}
 	validConfig(t, withDestinationSections(`null`, `{query_url: "http://b"}`, `{prometheus: [p], refill_gaps: true}`))
 }
@@ -90,4 +90,33 @@ func TestFileOfADestinationIsRelativeToTheConfiguration(t *testing.T) {
 	expect.Equal(t, "the file", c.VerifyOf("first").QueryHTTPConfig, filepath.Join(filepath.Dir(file), "query.yml"))
 	plain := validConfig(t, withDestinationSections("null", "null", "{}"))
 	expect.Equal(t, "the hash", c.Hash(), plain.Hash())
+}
+
+func TestServerCanHaveItsOwnHTTPSettings(t *testing.T) {
+	dir := t.TempDir()
+	file, login := filepath.Join(dir, "highlander.yml"), filepath.Join(dir, "lab.yml")
+	write(t, file, "verify: {prometheus: [http://a, {url: http://c, http_config: lab.yml}]}")
+	c, _, err := config.Load(file, nil)
+	expect.NoError(t, err, c.Validate())
+	expect.Equal(t, "the file", c.Files()["verify.prometheus[1].http_config"], login)
+	shown := string(expect.Value(c.Marshal()))
+	want := "prometheus: ['http://a', {url: 'http://c', http_config: " + login + "}]"
+	expect.Equal(t, "whether it shows "+want+" in "+shown, strings.Contains(shown, want), true)
+	plain := config.Default()
+	expect.Equal(t, "the hash", c.Hash(), plain.Hash())
+
+	for entry, want := range map[string]string{
+		"[{http_config: lab.yml}]":                          "expected a URL",
+		"[http://a, {url: http://a}]":                       "each server once",
+		"[{url: 'http://me:sesame@a'}]":                     "without credentials",
+		"[{url: http://a, basic_auth: {password: sesame}}]": `unknown key "verify.prometheus[0].basic_auth"`,
+		"http://me:sesame@a":                                "expected a list",
+	} {
+		c, _, err := config.Parse([]byte("verify: {prometheus: " + entry + "}"))
+		if err == nil {
+			err = c.Validate()
+		}
+		expect.Error(t, err, nil, want)
+		expect.Equal(t, "whether the error has the password", strings.Contains(err.Error(), "sesame"), false)
+	}
 }

@@ -34,6 +34,7 @@ func (c *Config) WithoutUnusedCredentials() *Config {
 	}
 	bare := *c
 	bare.Verify.PrometheusHTTPConfig, bare.Verify.QueryHTTPConfig = "", ""
+	bare.Verify.Prometheus = c.Verify.Prometheus.withPaths(func(string) string { return "" })
 	bare.RemoteWrite = slices.Clone(c.RemoteWrite)
 	for i := range bare.RemoteWrite {
 		r := &bare.RemoteWrite[i]

@@ -283,7 +283,8 @@ func TestWhichRunsCount(t *testing.T) {
 		{"none", proof.Request{QueryURL: "lts", Servers: both, Tenant: "other"}},
 	} {
 		got := "none"
-		if r := proof.NewRun(c.request, &config.Verify{Prometheus: both, QueryURL: "lts"}); r != nil {
+		configured := &config.Verify{Prometheus: config.VerifyServers{{URL: "a"}, {URL: "b"}}, QueryURL: "lts"}
+		if r := proof.NewRun(c.request, configured); r != nil {
 			got = map[bool]string{true: "narrowed", false: "whole"}[r.IsNarrowed]
 		}
 		expect.Equal(t, fmt.Sprint(c.request), got, c.want)

@@ -56,7 +56,7 @@ func NewRun(request Request, configured *config.Verify) *Run {
 	if isConfigured && (request.QueryURL != configured.QueryURL || request.Tenant != configured.Tenant) {
 		return nil
 	}
-	s := fsm.ProofSelection{Ignore: request.Ignore, LacksServers: !isSubset(configured.Prometheus, request.Servers)}
+	s := fsm.ProofSelection{Ignore: request.Ignore, LacksServers: !isSubset(configured.Prometheus.URLs(), request.Servers)}
 	if !slices.ContainsFunc(request.Match, selectsAll) {
 		s.Match = request.Match
 	}
