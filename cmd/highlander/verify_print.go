@@ -165,7 +165,11 @@ func groupCell(id fsm.GroupID) string {
 // at all.
 func (r *comparison) printUnread(unread replicas.Unread) {
 	for _, server := range unread.Suspects() {
-		r.say("Skipped a server: %s.", server.Reason)
+		reason := server.Reason
+		if server.Err != nil {
+			reason = strings.Join(strings.Fields(server.Err.Error()), " ")
+		}
+		r.say("Skipped a server: %s.", reason)
 	}
 	for _, source := range unread.Sources {
 		advice := "It is sending, so its server must be reachable, and be named by verify.prometheus or --prometheus."
@@ -344,19 +348,7 @@ func shortSeries(f verify.Finding) string {
 // or empty.
 func (r *comparison) printAdvice(report *verify.Report, refill string) {
 	if report.Result == verify.Complete {
-		fmt.Fprintln(r.out, r.out.colorize(green, "The storage is complete.")+" "+r.describeCoverage(report))
-		if skipped := len(report.NotCompared); skipped > 0 {
-			r.say("It does not cover %s with nothing to compare.", humanize.Count(skipped, "group"))
-		} else if r.IsSet("group") {
-			r.say("It covers only the groups that --group names.")
-		}
-		if ids := report.WithoutServers; len(ids) > 0 {
-			others := ""
-			if len(ids) > 1 {
-				others = " and " + humanize.Count(len(ids)-1, "other group")
-			}
-			r.say("It does not cover group %s%s, whose servers are not named by verify.prometheus or --prometheus.", groupCell(ids[0]), others)
-		}
+		r.printComplete(report)
 		return
 	}
 	has := func(kind compare.Kind) bool {
@@ -409,6 +401,34 @@ func (r *comparison) printAdvice(report *verify.Report, refill string) {
 	if refill != "" {
 		r.say("The storage is not complete. To send what is missing, run this on a node:")
 		fmt.Fprintf(r.out, "    %s\n", refill)
+	}
+}
+
+// printComplete says that the storage is complete, and ends with the groups for which that is not known.
+func (r *comparison) printComplete(report *verify.Report) {
+	coverage := r.describeCoverage(report)
+	if len(report.NotCompared)+len(report.WithoutServers) > 0 {
+		coverage = strings.Replace(coverage, "That", "In the compared groups, that", 1)
+	}
+	fmt.Fprintln(r.out, r.out.colorize(green, "The storage is complete.")+" "+coverage)
+	if r.IsSet("group") {
+		r.say("It covers only the groups that --group names.")
+	}
+	if ids := report.WithoutServers; len(ids) > 0 {
+		others := ""
+		if len(ids) > 1 {
+			others = " and " + humanize.Count(len(ids)-1, "other group")
+		}
+		r.say("It does not cover group %s%s, whose servers are not named by verify.prometheus or --prometheus.",
+			groupCell(ids[0]), others)
+	}
+	var names []string
+	for _, g := range report.NotCompared {
+		names = append(names, groupCell(g.ID()))
+	}
+	if len(names) > 0 { // not wrapped, because scripts and mails often show only the last line
+		fmt.Fprintf(r.out, "It does not cover %s with nothing to compare: %s.\n",
+			humanize.Count(len(names), "group"), humanize.List(names))
 	}
 }
 

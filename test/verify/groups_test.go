@@ -73,7 +73,8 @@ func TestGroupsAreJudgedOneByOne(t *testing.T) {
 	shop.waitCount("work_total", 2*scrapes)
 	open := slices.DeleteFunc(shop.finalGaps(node), func(gap listedGap) bool { return gap.State == "closed" })
 	expect.Equal(t, fmt.Sprint("whether only sandbox is in ", open), len(open) == 1 && open[0].Group == "sandbox", true)
-	expectOutput(t, node.Command("verify", "--since", "2h"), 0, "The storage is complete.", "1 group with nothing to compare")
+	expectOutput(t, node.Command("verify", "--since", "2h"), 0, "The storage is complete. In the compared groups, that",
+		"1 group with nothing to compare: team/sandbox.")
 	expectOutput(t, node.Command("status", "--wide"), 0, "in 2 of 3 groups")
 	expectOutput(t, node.Command("verify", "--group", "shopp"), 1, "none of these servers writes to group shopp")
 	expect.Equal(t, "a mistyped group counts as a failed run", strings.Contains(node.Must("status"), "failed"), false)

@@ -27,6 +27,7 @@ import (
 
 	"github.com/highlander-io/highlander/config"
 	"github.com/highlander-io/highlander/internal/auth"
+	"github.com/highlander-io/highlander/internal/urlkey"
 )
 
 // Endpoint is the address and HTTP configuration of a server or a storage.
@@ -236,7 +237,26 @@ func (c *client) doOnce(ctx context.Context, r request) (*http.Response, error) 
 		text, _ = io.ReadAll(io.LimitReader(body, errorBytesMax)) // on an error, the status is enough
 	}
 	retryAfter, _ := strconv.Atoi(response.Header.Get("Retry-After")) // a date is ignored
+	text = c.maskCredentials(text, response.Request)
 	return nil, &statusError{response.StatusCode, errorText(text), time.Duration(retryAfter) * time.Second}
+}
+
+// maskCredentials removes the credentials of a request from its response, because some gateways repeat them in errors.
+func (c *client) maskCredentials(text []byte, sent *http.Request) []byte {
+	const secretBytesMin = 8 // masking shorter values would hide harmless words
+	_, password, _ := sent.BasicAuth()
+	secrets := append(urlkey.Find(c.URL), password)
+	for name, values := range sent.Header {
+		if c.ownHeaders[name] || name == "Authorization" || name == "X-Amz-Security-Token" {
+			secrets = append(secrets, strings.Fields(strings.Join(values, " "))...)
+		}
+	}
+	for _, secret := range secrets {
+		if len(secret) >= secretBytesMin {
+			text = bytes.ReplaceAll(text, []byte(secret), []byte(urlkey.Mask))
+		}
+	}
+	return text
 }
 
 // breakableBody reports a broken connection or a timeout as errCutOff, so that no decoder blames the content.
@@ -339,30 +359,14 @@ type Failure struct {
 	error
 	// Summary contains the host and the kind of error. Unlike the error, it never quotes a file or a response.
 	Summary string
-	// IsDown is set if the endpoint is not running, is still starting, or is cut off.
-	IsDown bool
 }
 
 func (f *Failure) Unwrap() error { return f.error }
 
-// isDown returns Failure.IsDown. Unlike IsUnavailable, it excludes errors that the operator can fix in a setting, such
-// as a wrong scheme or certificate.
-func isDown(err error) bool {
-	if failed, isOfNetwork := errors.AsType[*net.OpError](err); isOfNetwork {
-		return failed.Op != "remote error" // a TLS alert
-	}
-	if failed, isOfRequest := errors.AsType[*url.Error](err); isOfRequest {
-		return failed.Timeout() || errors.Is(err, io.EOF)
-	}
-	return hasStatus(err, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout)
-}
-
 // fail returns a Failure that wraps explained, the full message for the user. cause is the original error. The
 // Failure's summary is derived from cause, and contains no secrets.
 func (c *client) fail(cause, explained error) error {
-	failure := c.failAs(kindOf(cause), explained)
-	failure.IsDown = isDown(cause)
-	return failure
+	return c.failAs(kindOf(cause), explained)
 }
 
 // failAs wraps err in a Failure whose summary is the endpoint's host followed by kind.

@@ -31,7 +31,7 @@ func (s *Server) readTypes(ctx context.Context) error {
 	if !slices.ContainsFunc(s.Config.RemoteWrite, RemoteWrite.IsStateless) {
 		return nil
 	}
-	flags, err := getData[map[string]string](ctx, s.client, "/api/v1/status/flags", nil)
+	flags, err := getData[map[string]string](ctx, s.client, request{path: "/api/v1/status/flags"})
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func (s *Server) readTypes(ctx context.Context) error {
 	// A stateless mode needs one of the two features. If neither is listed, they have become defaults.
 	s.Types.IgnoresLabel = hasMetadata && !hasLabel
 	s.Types.IgnoresMetadata = hasLabel && !hasMetadata
-	s.Types.families, err = getData[map[string][]struct{ Type model.MetricType }](ctx, s.client, "/api/v1/metadata", nil)
+	s.Types.families, err = getData[map[string][]struct{ Type model.MetricType }](ctx, s.client, request{path: "/api/v1/metadata"})
 	return err
 }
 

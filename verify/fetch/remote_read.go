@@ -77,6 +77,13 @@ func (s *Server) Read(ctx context.Context, r Read) ([]compare.Series, error) {
 	return list, err
 }
 
+// CheckRead returns an error if the server's samples cannot be read, as from an agent or through a proxy that denies it.
+func (s *Server) CheckRead(ctx context.Context) error {
+	skip := func(labels.Labels) (compare.Series, bool) { return compare.Series{}, false }
+	_, err := s.Read(ctx, Read{Period: compare.Period{To: 1}, Matchers: []*labels.Matcher{IsUp}, Name: skip})
+	return err
+}
+
 // readOnce makes one streamed remote read. It returns an error that wraps errDamaged if the stream cannot be decoded,
 // and ErrTooMuch, with the series so far, if they exceed r.WeightMax.
 func (s *Server) readOnce(ctx context.Context, r Read) ([]compare.Series, error) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -111,14 +112,14 @@ func (r *Rules) UnmarshalYAML(list *yaml.Node) error {
 	return nil
 }
 
-// OpenServer reads the configuration of a server.
+// OpenServer reads the configuration of a server. It returns ErrSeveralServers, wrapped, for a load balancer's URL.
 func OpenServer(ctx context.Context, e Endpoint) (*Server, error) {
 	c, err := newClient(e)
 	if err != nil {
 		return nil, err
 	}
 	s := &Server{client: c}
-	shown, err := getData[struct{ YAML string }](ctx, c, "/api/v1/status/config", nil)
+	shown, err := getData[struct{ YAML string }](ctx, c, request{path: configPath})
 	if hasStatus(err, http.StatusNotFound, http.StatusBadRequest) || errors.Is(err, errNoAPI) || err == nil && shown.YAML == "" {
 		return nil, c.fail(errNoAPI, fmt.Errorf("%s does not show a Prometheus configuration at /api/v1/status/config: %s takes the address "+
 			"of a Prometheus server, with its route prefix if it has one", c.name, e.URLFlag))
@@ -130,7 +131,7 @@ func OpenServer(ctx context.Context, e Endpoint) (*Server, error) {
 	if err := yaml.Unmarshal([]byte(shown.YAML), &s.Config); err != nil {
 		return nil, c.fail(errNoAPI, fmt.Errorf("the configuration of %s: %w", c.name, err))
 	}
-	return s, nil
+	return s, s.checkSingle(ctx)
 }
 
 // Name returns the server's URL without secrets.
@@ -139,12 +140,6 @@ func (s *Server) Name() string { return s.name }
 // HasConfigOf reports whether two servers show the same configuration.
 func (s *Server) HasConfigOf(other *Server) bool { return s.shown == other.shown }
 
-// StartTime returns when the server's process started, to the nanosecond. It is empty if a proxy denies access.
-func (s *Server) StartTime(ctx context.Context) (string, error) {
-	info, err := getData[struct{ StartTime string }](ctx, s.client, "/api/v1/status/runtimeinfo", nil)
-	return info.StartTime, s.failUnlessDenied(err)
-}
-
 // LabelValues returns the values of a label in the series that match. A server answers for whole blocks, so some values
 // may be from outside the period.
 func (s *Server) LabelValues(ctx context.Context, name string, p compare.Period, matchers ...*labels.Matcher) ([]string, error) {
@@ -152,7 +147,7 @@ func (s *Server) LabelValues(ctx context.Context, name string, p compare.Period,
 	if len(matchers) > 0 {
 		query.Set("match[]", SelectorOf(matchers))
 	}
-	values, err := getData[[]string](ctx, s.client, "/api/v1/label/"+name+"/values", query)
+	values, err := getData[[]string](ctx, s.client, request{path: "/api/v1/label/" + name + "/values", query: query})
 	if err != nil {
 		return nil, s.fail(err, s.explain(err))
 	}
@@ -176,21 +171,21 @@ func (s *Server) explain(err error) error {
 var errNoAPI = errors.New("the response is not from a Prometheus API")
 
 // getData returns the data of a response of Prometheus' API. A response that is cut off is requested once more.
-func getData[T any](ctx context.Context, c *client, path string, query url.Values) (T, error) {
-	data, err := getDataOnce[T](ctx, c, path, query)
+func getData[T any](ctx context.Context, c *client, r request) (T, error) {
+	data, err := getDataOnce[T](ctx, c, r)
 	if errors.Is(err, errCutOff) {
-		return getDataOnce[T](ctx, c, path, query)
+		return getDataOnce[T](ctx, c, r)
 	}
 	return data, err
 }
 
-func getDataOnce[T any](ctx context.Context, c *client, path string, query url.Values) (T, error) {
+func getDataOnce[T any](ctx context.Context, c *client, r request) (T, error) {
 	var body struct {
 		Status   string
 		Data     T
 		Warnings []string
 	}
-	response, err := c.do(ctx, request{path: path, query: query})
+	response, err := c.do(ctx, r)
 	if err != nil {
 		return body.Data, err
 	}
@@ -198,6 +193,9 @@ func getDataOnce[T any](ctx context.Context, c *client, path string, query url.V
 	err = json.NewDecoder(newLimitedBody(response.Body)).Decode(&body)
 	if errors.Is(err, errTooLarge) || errors.Is(err, errCutOff) {
 		return body.Data, err
+	}
+	if errors.Is(err, io.ErrUnexpectedEOF) { // without a declared length, only the JSON shows it
+		return body.Data, fmt.Errorf("%w; try again", errCutOff)
 	}
 	if err != nil || body.Status != "success" {
 		return body.Data, errNoAPI
@@ -242,12 +240,13 @@ func (s *Server) readRules(ctx context.Context) error {
 	if slices.ContainsFunc(s.Config.Scrapes, func(c scrapeConfig) bool { return strings.HasSuffix(c.Path, "/federate") }) {
 		return nil
 	}
-	flags, err := getData[map[string]string](ctx, s.client, "/api/v1/status/flags", nil)
+	flags, err := getData[map[string]string](ctx, s.client, request{path: "/api/v1/status/flags"})
 	if err != nil || !hasReceiver(flags) {
 		return err
 	}
 	type ruleGroup struct{ Rules []struct{ Name string } }
-	listed, err := getData[struct{ Groups []ruleGroup }](ctx, s.client, "/api/v1/rules", url.Values{"type": {"record"}})
+	recording := request{path: "/api/v1/rules", query: url.Values{"type": {"record"}}}
+	listed, err := getData[struct{ Groups []ruleGroup }](ctx, s.client, recording)
 	if err != nil {
 		return err
 	}

@@ -186,41 +186,50 @@ func (c *collection) add(part []compare.Series) {
 	}
 }
 
-// Most storages do not have the endpoints that this file reads, and a proxy may hide them. A failure therefore only
-// means that the setting is unknown.
+// Most storages do not have the endpoints that this file reads, and a proxy may hide them. A failed request therefore
+// only means that the setting is unknown.
 
 // HasSidecars reports whether the storage is a Thanos Querier that is known to read Prometheus servers. Its responses
 // then include the servers' own databases, which would hide every hole in the storage.
-func (s *Storage) HasSidecars(ctx context.Context) bool {
+func (s *Storage) HasSidecars(ctx context.Context) (bool, error) {
 	var stores struct{ Data struct{ Sidecar []struct{} } }
-	return json.Unmarshal(s.readPage(ctx, "/api/v1/stores"), &stores) == nil && len(stores.Data.Sidecar) > 0
+	page, err := s.readPage(ctx, "/api/v1/stores")
+	return json.Unmarshal(page, &stores) == nil && len(stores.Data.Sidecar) > 0, err
 }
 
 var dedupFlag = regexp.MustCompile(`(?m)^-dedup\.minScrapeInterval="(.*)"`)
 
 // DedupInterval returns the deduplication interval of VictoriaMetrics in milliseconds, or 0 if none is known. It reads
 // the page /flags, which a cluster serves at its root, above /select/TENANT/prometheus.
-func (s *Storage) DedupInterval(ctx context.Context) int64 {
+func (s *Storage) DedupInterval(ctx context.Context) (int64, error) {
 	path := "/flags"
 	if _, below, isCluster := strings.Cut(s.base.Path, "/select/"); isCluster {
 		path = strings.Repeat("/..", 2+strings.Count(below, "/")) + path
 	}
-	found := dedupFlag.FindSubmatch(s.readPage(ctx, path))
+	page, err := s.readPage(ctx, path)
+	found := dedupFlag.FindSubmatch(page)
 	if found == nil {
-		return 0
+		return 0, err
 	}
 	interval, _ := time.ParseDuration(string(found[1]))
-	return interval.Milliseconds()
+	return interval.Milliseconds(), nil
 }
 
-// readPage returns up to 4 MiB of a page, or nil if the request fails. It does not retry, because most storages lack
-// the page.
-func (s *Storage) readPage(ctx context.Context, path string) []byte {
-	response, err := s.doOnce(ctx, request{path: path})
-	if err != nil {
-		return nil
+// readPage returns up to 4 MiB of a page, or nil if the request fails, because most storages lack the page. A page that
+// breaks off does exist, so it is requested once more, and is then an error.
+func (s *Storage) readPage(ctx context.Context, path string) ([]byte, error) {
+	var broken error
+	for range 2 {
+		response, err := s.doOnce(ctx, request{path: path})
+		if err != nil {
+			break
+		}
+		content, err := io.ReadAll(io.LimitReader(response.Body, 4<<20))
+		_ = response.Body.Close()
+		if err == nil {
+			return content, nil
+		}
+		broken = s.fail(err, s.client.explain(err))
 	}
-	defer response.Body.Close()
-	content, _ := io.ReadAll(io.LimitReader(response.Body, 4<<20))
-	return content
+	return nil, broken
 }

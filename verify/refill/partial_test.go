@@ -8,6 +8,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -193,6 +194,18 @@ func TestWhichRunsArePartial(t *testing.T) {
 	stopped := replicas.KnownGroup{Silent: []string{"x"}}
 	alias := w.serve(serveServer(w.servers[1], w.today, "1"))
 	newcomer := w.serve(serveServer(w.servers[1], w.today, "2"))
+	pairOf := []http.Handler{serveServer(w.servers[0], w.today, "0"), serveServer(w.servers[1], w.today, "1")}
+	var requests atomic.Int64
+	balanced := w.serve(http.HandlerFunc(func(response http.ResponseWriter, r *http.Request) {
+		pairOf[requests.Add(1)%2].ServeHTTP(response, r)
+	}))
+	withoutReads := http.NewServeMux()
+	withoutReads.Handle("/", pairOf[0])
+	withoutReads.Handle("/api/v1/read", http.NotFoundHandler())
+	unreadable := w.serve(withoutReads)
+	unsending := w.serve(http.HandlerFunc(func(response http.ResponseWriter, _ *http.Request) {
+		respond(response, map[string]string{"yaml": "global: {}"})
+	}))
 	type servers = []fetch.Endpoint
 	for name, c := range map[string]struct {
 		named      servers
@@ -205,10 +218,13 @@ func TestWhichRunsArePartial(t *testing.T) {
 		"a dead server":               {named: servers{dead, b}, sizes: pair, want: "partial: 1 []"},
 		"a dead server, without node": {named: servers{dead, b}, want: "partial: 1 []"},
 		"no survivor":                 {named: servers{dead}, sizes: pair, want: "error"},
-		"missing credentials":         {named: servers{respondsWith(http.StatusUnauthorized), b}, want: "error"},
-		"a wrong path":                {named: servers{respondsWith(http.StatusNotFound), b}, want: "error"},
-		"an unknown CA":               {named: servers{{URL: untrusted.URL}, b}, want: "error"},
-		"a wrong scheme":              {named: servers{{URL: strings.Replace(a.URL, "http", "https", 1)}, b}, want: "error"},
+		"missing credentials":         {named: servers{respondsWith(http.StatusUnauthorized), b}, want: "partial: 1 []"},
+		"a wrong path":                {named: servers{respondsWith(http.StatusNotFound), b}, want: "partial: 1 []"},
+		"an unknown CA":               {named: servers{{URL: untrusted.URL}, b}, want: "partial: 1 []"},
+		"a wrong scheme":              {named: servers{{URL: strings.Replace(a.URL, "http", "https", 1)}, b}, want: "partial: 1 []"},
+		"a proxy that denies reads":   {named: servers{unreadable, b}, want: "partial: 1 []"},
+		"no remote_write":             {named: servers{unsending, b}, want: "partial: 1 []"},
+		"a load balancer":             {named: servers{balanced, b}, want: "error"},
 
 		"only the survivor":        {named: servers{b}, configured: []string{"a", b.URL}, sizes: pair, want: "partial: 1 []"},
 		"under another URL":        {named: servers{b}, configured: []string{"a", "b"}, sizes: pair, want: "partial: 2 []"},
@@ -223,12 +239,13 @@ func TestWhichRunsArePartial(t *testing.T) {
 
 		"a forgotten source, and a sender":  {named: servers{dead, b}, sizes: known{shop: survivor, lab: single}, group: &shop, want: "partial: 1 []"},
 		"a forgotten source, and a silence": {named: servers{dead, b}, sizes: known{shop: survivor, lab: stopped}, group: &shop, want: "partial: 1 []"},
-		"a renamed single server":           {named: servers{b}, configured: []string{"c", "d", b.URL}, sizes: known{shop: survivor, lab: sending("0", "1")}, want: "whole"},
-		"a forgotten source is omitted":     {named: servers{b}, configured: []string{"a", b.URL}, sizes: known{shop: survivor}, want: "partial: 1 []"},
-		"a replica that never sent":         {named: servers{dead, b}, sizes: known{shop: single, lab: single}, group: &shop, want: "partial: 1 []"},
-		"two URLs of the survivor":          {named: servers{alias, b}, configured: []string{"a", "b"}, sizes: pair, want: "partial: 1 []"},
-		"a spare URL":                       {named: servers{a, alias, b}, sizes: pair, want: "whole"},
-		"another server in its place":       {named: servers{dead, b, newcomer}, sizes: pair, group: &shop, want: "partial: 1 []"},
+		"a renamed single server": {named: servers{b}, configured: []string{"c", "d", b.URL},
+			sizes: known{shop: survivor, lab: sending("0", "1")}, want: "whole"},
+		"a forgotten source is omitted": {named: servers{b}, configured: []string{"a", b.URL}, sizes: known{shop: survivor}, want: "partial: 1 []"},
+		"a replica that never sent":     {named: servers{dead, b}, sizes: known{shop: single, lab: single}, group: &shop, want: "partial: 1 []"},
+		"two URLs of the survivor":      {named: servers{alias, b}, configured: []string{"a", "b"}, sizes: pair, want: "partial: 1 []"},
+		"a spare URL":                   {named: servers{a, alias, b}, sizes: pair, want: "whole"},
+		"another server in its place":   {named: servers{dead, b, newcomer}, sizes: pair, group: &shop, want: "partial: 1 []"},
 
 		"--group, and a dead group":              {named: servers{dead, a, b}, sizes: two, names: []string{"shop"}, want: "whole"},
 		"--group with a dead group":              {named: servers{dead, a, b}, sizes: two, names: []string{"shop", "lab"}, want: "partial: 1 [{ lab}]"},

@@ -47,7 +47,10 @@ type storedCopy struct {
 // findInStorage looks for some series of the group. It learns which labels the storage adds to them, and restricts all
 // later queries to the storage's own copy.
 func (g *Group) findInStorage(ctx context.Context, p compare.Period) error {
-	hasSidecars := g.Storage.HasSidecars(ctx)
+	hasSidecars, err := g.Storage.HasSidecars(ctx)
+	if err != nil {
+		return err
+	}
 	var only []*labels.Matcher
 	defer func() { g.Storage.Only = only }()
 	probes := g.probePeriods(p)

@@ -66,7 +66,10 @@ func (g *Group) Locate(ctx context.Context, p compare.Period) ([]*Group, error) 
 	if err := g.findInStorage(ctx, p); err != nil {
 		return nil, err
 	}
-	g.DedupInterval = g.Storage.DedupInterval(ctx)
+	var err error
+	if g.DedupInterval, err = g.Storage.DedupInterval(ctx); err != nil {
+		return nil, err
+	}
 	g.Differing = g.differingLabels()
 	return g.splitSites(ctx, p)
 }

@@ -59,8 +59,8 @@ func isNameOf(name string, id fsm.GroupID) bool {
 	return name == id.Name || name == id.Tenant+"/"+id.Name
 }
 
-// Open reads the configuration of each server, and sorts the servers into groups. It skips servers that are down, and
-// fails if that leaves none.
+// Open reads the configuration of each server, and sorts the servers into groups. It skips servers that cannot be
+// read, and fails if that leaves none.
 func Open(ctx context.Context, o Options) ([]*Group, Unread, error) {
 	node := cmp.Or(o.Node, DefaultNode(""))
 	op := &opener{options: &o, node: node, replica: slices.Clone(o.ReplicaLabels)}
@@ -78,19 +78,21 @@ func Open(ctx context.Context, o Options) ([]*Group, Unread, error) {
 	}
 	var failures []error
 	for i, err := range op.addAll(ctx, pending) {
-		failure, isOfServer := errors.AsType[*fetch.Failure](err)
-		if isOfServer && failure.IsDown && !o.NeedsAllServers && ctx.Err() == nil {
-			op.down = append(op.down, UnreadServer{URL: config.ShowURL(pending[i].URL), Reason: failure.Summary})
-			failures = append(failures, err)
-		} else if err != nil {
+		if err == nil {
+			continue
+		}
+		if o.NeedsAllServers || ctx.Err() != nil || errors.Is(err, fetch.ErrSeveralServers) {
 			return nil, Unread{}, err
 		}
+		op.down = append(op.down, newUnreadServer(pending[i].URL, err))
+		failures = append(failures, err)
 	}
 	if absent := op.absentSelection(); absent != "" && len(failures) == 0 {
 		return nil, Unread{}, fmt.Errorf("none of these servers writes to group %s: name that group's servers with --prometheus", absent)
 	}
 	if len(op.groups) == 0 {
-		return nil, Unread{}, errors.Join(failures...)
+		isRepeated := func(a, b error) bool { return a.Error() == b.Error() } // as for a mistake in the storage's settings
+		return nil, Unread{}, errors.Join(slices.CompactFunc(failures, isRepeated)...)
 	}
 	unread := op.markPartlyRead()
 	if o.NeedsAllServers && !unread.IsZero() {
@@ -105,7 +107,7 @@ type opener struct {
 	replica    []string
 	groups     []*Group
 	unselected []*Server // of the groups that the options exclude
-	// down has the servers that do not respond, and repeated the URLs that lead to a server that is already read. Such
+	// down has the servers that cannot be read, and repeated the URLs that lead to a server that is already read. Such
 	// a URL may be a load balancer's, whose own server is down.
 	down, repeated []UnreadServer
 }
@@ -181,6 +183,9 @@ func (op *opener) open(ctx context.Context, endpoint fetch.Endpoint) (*Server, e
 		return s, nil
 	}
 	if err := remote.ReadRules(ctx); err != nil {
+		return nil, err
+	}
+	if err := remote.CheckRead(ctx); err != nil {
 		return nil, err
 	}
 	storage, err := fetch.NewStorage(ctx, o.Storage, r.QueryTenant)

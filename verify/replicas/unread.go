@@ -1,6 +1,7 @@
 package replicas
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -29,11 +30,20 @@ type Unread struct {
 	Sources []UnreadSource `json:"sources,omitempty"`
 }
 
-// UnreadServer is a server that is down, that --prometheus has omitted, or whose URL leads to another server.
+// UnreadServer is a server that cannot be read, that --prometheus has omitted, or whose URL leads to another server.
 type UnreadServer struct {
 	URL       string `json:"url"`
 	Reason    string `json:"reason"` // such as "b:9090 was unreachable"; it contains no secret
+	Err       error  `json:"-"`      // why it cannot be read, with the remedy; it may contain a secret
 	isOmitted bool
+}
+
+func newUnreadServer(address string, err error) UnreadServer {
+	reason := hostOf(address) + " had an unclear remote_write entry or tenant"
+	if failure, isOfRequest := errors.AsType[*fetch.Failure](err); isOfRequest {
+		reason = failure.Summary
+	}
+	return UnreadServer{URL: config.ShowURL(address), Reason: reason, Err: err}
 }
 
 // UnreadSource is a source that the cluster lists, and that is none of the servers that were read.
@@ -167,5 +177,6 @@ func (op *opener) hasAllServers(g *Group, failed int) bool {
 		sources += len(known.sources())
 		silent += len(known.Silent)
 	}
-	return (failed == 0 || !own.HasForgottenReplica) && silent >= failed && sources >= max(len(o.Servers), len(o.Configured))
+	mayLackReplica := failed > 0 && own.HasForgottenReplica
+	return !mayLackReplica && silent >= failed && sources >= max(len(o.Servers), len(o.Configured))
 }
