@@ -40,9 +40,10 @@ func unpackBundle(t *testing.T, archive string) map[string]string {
 	return files
 }
 
-// Each secret contains HUSH. ECHO is a server whose errors repeat the request.
+// Each secret contains HUSH. Texts with LOCAL may be shown on the node, but not in a support bundle. ECHO is
+// a server whose errors repeat the request.
 const destinationsWithSecrets = `
-- {name: url, url: "http://user:HUSH-in-url@ECHO/HUSH0123456789abcdef/push?code=HUSH-0123456789-code&token=HUSH-token&highlander_group=east"}
+- {name: url, url: "http://user:HUSH-in-url@ECHO/LOCAL0123456789abcdef/KEY/push?code=LOCAL-0123456789-code&id=KEY&token=HUSH-token&highlander_group=east"}
 - {name: token, url: "http://HUSH-as-user@ECHO/push"}
 - {name: basic, url: "http://ECHO/push", basic_auth: {username: user, password: HUSH-password}}
 - {name: file, url: "http://ECHO/push", authorization: {credentials_file: FILE}}
@@ -56,17 +57,54 @@ const destinationsWithSecrets = `
   oauth2:
     client_id: id
     client_secret: HUSH-client
-    token_url: http://ECHO/token?code=HUSH-code
+    token_url: http://ECHO/token?code=LOCAL-code
     endpoint_params: {assertion: HUSH-parameter}
     proxy_url: http://HUSH-proxy-user@ECHO
 - name: proxy
   url: http://ECHO/push
   proxy_url: http://user:HUSH-proxy@ECHO
   proxy_connect_header: {X-Proxy: [HUSH-connect]}
-- {name: aws, url: "http://ECHO/push", sigv4: {region: eu-west-1, access_key: HUSH0123456789ABCDEF, secret_key: HUSH-aws}}
+- {name: aws, url: "http://ECHO/push", sigv4: {region: eu-west-1, access_key: LOCAL0123456789ABCDEF, secret_key: HUSH-aws}}
 `
 
-func TestSupportBundleHasNoSecretAndNoSample(t *testing.T) {
+// commandRow matches a command in the manual's table, with its required arguments and its flags.
+var commandRow = regexp.MustCompile("(?m)^\\| `([a-z -]+)([^`\\[]*)[^`]*` \\|(.*)")
+
+// runEveryCommand returns what each command prints for a node with the destination "url", as text and as JSON.
+func runEveryCommand(t *testing.T, n *harness.Node) map[string]string {
+	// These do not read a node, or are covered by the caller.
+	omitted := []string{"run", "cluster init", "cluster join", "tls ca", "tls node", "support-bundle", "config default",
+		"completion", "man", "version"}
+	arguments := strings.NewReplacer(`NAME\|UUID`, "n2", "NAME...", "url", "NAME", "url", "GROUP", "default", "SOURCE", "a",
+		"N", "1", "ID", "1", "FILE", n.ConfigFile())
+	outputs := map[string]string{}
+	for _, row := range commandRow.FindAllStringSubmatch(string(expect.Value(os.ReadFile("../../docs/commands.md"))), -1) {
+		name := strings.TrimSpace(row[1])
+		if slices.Contains(omitted, name) || strings.HasPrefix(name, "-") {
+			continue
+		}
+		words := strings.Fields(name + " " + arguments.Replace(row[2]))
+		if strings.Contains(row[3], "`--wide`") {
+			words = append(words, "--wide")
+		}
+		if strings.Contains(row[3], "`--all`") {
+			words = append(words, "--all")
+		}
+		if name != "config check" {
+			words = append(words, "--storage.path", n.Dir)
+		}
+		for _, format := range [][]string{nil, {"--output", "json"}} {
+			result := harness.Run(t, slices.Concat(words, format)...)
+			outputs[name] += result.Stdout + result.Stderr
+			if format == nil && strings.Contains(result.Stderr, "--help") {
+				t.Errorf("%v is not a valid command: %s", words, result.Stderr)
+			}
+		}
+	}
+	return outputs
+}
+
+func TestNoOutputHasASecret(t *testing.T) {
 	t.Parallel()
 	echo := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, password, _ := r.BasicAuth()
@@ -75,23 +113,28 @@ func TestSupportBundleHasNoSecretAndNoSample(t *testing.T) {
 	t.Cleanup(echo.Close)
 	dir := t.TempDir()
 	secret, httpConfig := filepath.Join(dir, "secret"), filepath.Join(dir, "http.yml")
-	expect.NoError(t, os.WriteFile(secret, []byte("HUSH-in-file"), 0o600), os.WriteFile(httpConfig, []byte("bearer_token: HUSH"), 0o600))
+	expect.NoError(t, os.WriteFile(secret, []byte("HUSH-in-file"), 0o600), os.WriteFile(httpConfig, []byte("bearer_token: HUSH-verify"), 0o600))
+	const urlKey = "HUSH0123456789abcdef0123456789"
 	var destinations []harness.Map
-	places := strings.NewReplacer("ECHO", echo.Listener.Addr().String(), "FILE", secret)
+	places := strings.NewReplacer("ECHO", echo.Listener.Addr().String(), "FILE", secret, "KEY", urlKey)
 	expect.NoError(t, yaml.Unmarshal([]byte(places.Replace(destinationsWithSecrets)), &destinations))
 	certificate, key := testKeyPair()
 	destinations[0]["tls_config"] = harness.Map{"cert": certificate, "key": key}
 	c := harness.NewCluster(t, 1, destinations...)
-	c.Set("verify", "prometheus_http_config", httpConfig).Set("verify", "prometheus", []string{echo.URL + "?code=HUSH"})
+	servers := []harness.Map{{"url": echo.URL + "?code=LOCAL&id=" + urlKey}, {"url": echo.URL, "http_config": httpConfig}}
+	c.Set("verify", "prometheus_http_config", httpConfig).Set("verify", "prometheus", servers)
+	c.Set("verify", "query_url", echo.URL+"/"+urlKey).Set("verify", "destination", "url")
 	n := c.Nodes[0]
 	n.Prefix = []string{"env", "TOKEN=HUSH-variable", "AWS_EC2_METADATA_DISABLED=true"}
 	c.Start().WaitReady()
-	harness.WriteTo(t, n.WriteURL(), harness.NewPoint("__name__", "HUSH_metric", "customer", "HUSH-label"))
+	harness.WriteTo(t, n.WriteURL(), harness.NewPoint("__name__", "LOCAL_metric", "customer", "LOCAL-label"))
 	for _, d := range destinations {
 		c.WaitDestination(fmt.Sprint(d["name"]), "to fail", func(d harness.Destination) bool { return d.State != "up" })
 	}
+	outputs := runEveryCommand(t, n)
+	requireText(t, outputs["wal dump"], "/xxxxx")
 	expect.NoError(t, os.WriteFile(n.ConfigFile(), []byte("remote_write: [{basic_auth: {password: abc,HUSH}}]"), 0o600))
-	n.Command("config", "reload")
+	outputs["a failed reload"] = n.Command("config", "reload").Stderr
 	c.WaitStatus("the failed reload", func(s harness.Status) error {
 		return expect.ErrorUnless(s.Problem("reload_failed").Kind != "", "it is not reported")
 	})
@@ -100,7 +143,14 @@ func TestSupportBundleHasNoSecretAndNoSample(t *testing.T) {
 	// The last two are the credentials of the destinations "proxy" and "token" in Base64.
 	leak := regexp.MustCompile(`.{0,60}(HUSH|PRIVATE KEY|dXNlcjpIVVNI|SFVTSC1h).{0,20}`)
 	for name, content := range files {
-		expect.Equal(t, "secrets in "+name, strings.Join(leak.FindAllString(content, 5), "\n"), "")
+		expect.Equal(t, "samples or identifiers in "+name, strings.Contains(content, "LOCAL"), false)
+	}
+	maps.Copy(outputs, files)
+	outputs["the log"] = n.Process.Output()
+	for name, content := range outputs {
+		if found := leak.FindAllString(content, 5); found != nil {
+			t.Errorf("secrets in %s:\n%s", name, strings.Join(found, "\n"))
+		}
 	}
 	expect.Equal(t, "not collected", files["not-collected.txt"], "")
 	requireText(t, files["config.yml"], "highlander_group=east", "client_secret: <secret>")
