@@ -18,14 +18,14 @@ import (
 
 // Cut builds the batch bodies for a decoded request. isWhole is true if the caller has removed no samples from it.
 //
-// Usually the received message becomes the only batch. It is re-encoded if samples were removed or wire.Request.Rewrite
-// is set. It is split if it is too large for one entry, or for conversion to remote write 1.0. If all samples were
+// Usually the received body becomes the only batch. It is re-encoded if samples were removed or wire.Request.Rewrite is
+// set. It is split if it is too large for one entry, or for conversion to remote write 1.0. If all samples were
 // removed, the result may be empty.
 func Cut(rq *decode.Request, isWhole bool) ([]wire.Part, error) {
 	scan := rq.Scan
 	fitsOneEntry := len(rq.Body) <= fsm.MaxBodyBytes && scan.Counts.Texts <= wire.WrittenOutMax
 	if isWhole && fitsOneEntry && !scan.Rewrite {
-		return []wire.Part{{Body: scan.Smallest(rq.Body), Counts: scan.Counts}}, nil
+		return []wire.Part{{Body: rq.Body, Counts: scan.Counts}}, nil
 	}
 	parts, err := scan.Parts(nil, true, fsm.MaxBodyBytes)
 	if _, tooMany := errors.AsType[*wire.LimitError](err); tooMany {

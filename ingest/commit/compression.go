@@ -9,11 +9,12 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/highlander-io/highlander/fsm"
+	"github.com/highlander-io/highlander/ingest/decode"
 	"github.com/highlander-io/highlander/ingest/standby"
 	"github.com/highlander-io/highlander/internal/wire"
 )
 
-// A batch is normally stored as received, which costs no CPU. While a backlog grows, batches are recompressed into
+// A batch is normally stored as Snappy, which costs little CPU. While a backlog grows, batches are recompressed into
 // columns or zstd. They then need a fifth to a third of the disk space, at about 1 µs per sample. A cluster with a
 // witness also does that without a backlog, because a witness may have a thin link and a small disk.
 const (
@@ -67,14 +68,20 @@ func (c *compression) newEntry(b *fsm.Batch) []byte {
 	return c.newPackedEntry(b)
 }
 
-// Pack recompresses a request's only batch in place, if takeBudget allows that. Calling it early spares ProposeRequest
-// that work under the lock of the group's table. A request with several batches is left unchanged, because their sizes
-// are part of their id.
-func (l *Log) Pack(protocol wire.Protocol, parts []wire.Part) {
-	if len(parts) != 1 || !l.compression.takeBudget(len(parts[0].Body)) {
+// Pack recompresses a request's only batch in place: in the most compact format if takeBudget allows that, and otherwise
+// with our Snappy encoder if the batch still has the sender's. Calling it early spares ProposeRequest that work under the
+// lock of the group's table. A request with several batches is left unchanged, because their sizes are part of their id.
+func (l *Log) Pack(rq *decode.Request, parts []wire.Part) {
+	if len(parts) != 1 {
 		return
 	}
-	plain := fsm.Batch{Protocol: protocol, Part: 1, Parts: 1, Counts: parts[0].Counts, Body: parts[0].Body}
+	if !l.compression.takeBudget(len(parts[0].Body)) {
+		if isAsReceived := &parts[0].Body[0] == &rq.Body[0]; isAsReceived {
+			parts[0].Body = rq.Scan.Smallest(rq.Body)
+		}
+		return
+	}
+	plain := fsm.Batch{Protocol: rq.Protocol, Part: 1, Parts: 1, Counts: parts[0].Counts, Body: parts[0].Body}
 	if packed, err := fsm.DecodeBatch(l.compression.newPackedEntry(&plain)); err == nil {
 		parts[0].Body = packed.Body
 	}

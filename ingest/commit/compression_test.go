@@ -50,7 +50,7 @@ func proposeInOutage(t testing.TB, rq *decode.Request, packs bool) (entry, body 
 	o := &outage{}
 	log, parts := commit.NewLog(o, o, o, time.Now, slog.Default()), expect.Value(commit.Cut(rq, true))
 	if packs {
-		log.Pack(wire.V1, parts)
+		log.Pack(rq, parts)
 	}
 	began := time.Now()
 	_, _, err := log.ProposeRequest(context.Background(), rq, commit.Origin{Source: rq.Source, Protocol: wire.V1}, parts)
@@ -70,9 +70,9 @@ func TestFailedRecompressionIsLoggedOnce(t *testing.T) {
 	var lines strings.Builder
 	o := &outage{}
 	log := commit.NewLog(o, o, o, time.Now, slog.New(slog.NewTextHandler(&lines, nil)))
-	parts := []wire.Part{{Body: []byte("not Snappy")}}
-	log.Pack(wire.V1, parts)
-	log.Pack(wire.V1, parts)
+	rq, parts := &decode.Request{Protocol: wire.V1}, []wire.Part{{Body: []byte("not Snappy")}}
+	log.Pack(rq, parts)
+	log.Pack(rq, parts)
 	expect.Equal(t, "body", string(parts[0].Body), "not Snappy")
 	expect.Equal(t, "warnings", strings.Count(lines.String(), "stored as received"), 1)
 }
@@ -105,7 +105,7 @@ func TestHealthyClusterWithAWitnessIsPackedUpToALimit(t *testing.T) {
 	for packed < 256<<20 {
 		parts := expect.Value(commit.Cut(rq, true))
 		size := len(parts[0].Body)
-		if log.Pack(wire.V1, parts); !(&fsm.Batch{Body: parts[0].Body}).IsColumns() {
+		if log.Pack(rq, parts); !(&fsm.Batch{Body: parts[0].Body}).IsColumns() {
 			break
 		}
 		packed += size
@@ -119,7 +119,7 @@ func TestHealthyClusterWithoutAWitnessStoresWhatItReceives(t *testing.T) {
 	h, rq := &healthy{}, usualRequest(t)
 	log, parts := commit.NewLog(h, h, h, time.Now, slog.Default()), expect.Value(commit.Cut(rq, true))
 	log.PackForWitness(func() bool { return false })
-	log.Pack(wire.V1, parts)
+	log.Pack(rq, parts)
 	expect.Equal(t, "the body is unchanged", bytes.Equal(parts[0].Body, rq.Body), true)
 }
 
@@ -130,12 +130,15 @@ func TestBodyOfAWeakerEncoderIsCompressedAnew(t *testing.T) {
 		ids[i%20] = cmp.Or(ids[i%20], fixture.Noise(200))
 		series = append(series, fixture.Series(fmt.Sprint("container_", i/20), 1000, "id", ids[i%20]))
 	}
-	rq := fixture.NewLeader(t).Request("a", series...)
+	l := fixture.NewLeader(t)
+	rq := l.Request("a", series...)
 	raw := expect.Value(snappy.Decode(nil, rq.Body))
 	rq.Body = snappy.Encode(nil, raw) // as Prometheus does
 	expect.NoError(t, rq.Decode())
 	defer rq.Release()
-	body := expect.Value(commit.Cut(rq, true))[0].Body
+	parts := expect.Value(commit.Cut(rq, true))
+	l.Commit.Pack(rq, parts)
+	body := parts[0].Body
 	expect.Equal(t, "the body is smaller", len(body) < len(rq.Body), true)
 	expect.Equal(t, "the message is the same", bytes.Equal(expect.Value(snappy.Decode(nil, body)), raw), true)
 }
