@@ -23,6 +23,24 @@ func measureIdle(s *harness.Stage, o options) {
 	})
 }
 
+// measureIdleDestinations compares the CPU time of an idle node that has many destinations with the last release's.
+func measureIdleDestinations(s *harness.Stage, o options) {
+	for _, count := range []int{100, 200} {
+		onOwnStage(s, func(s *harness.Stage) {
+			to, destinations := newSink(s), make([]harness.Map, count)
+			for i := range destinations {
+				destinations[i] = harness.DestinationAt(fmt.Sprint("team-", i), fmt.Sprint(to.url(), "?team=", i))
+			}
+			withAll := func(c *harness.Cluster) { c.Nodes[0].SetDestinations(destinations...) }
+			systems := []system{startNodes(1, withAll)(s, to), startNodes(1, withAll, asRelease(s, lastReleaseCommit))(s, to)}
+			time.Sleep(10 * time.Second) // for the work that follows a start
+			cores := measureCores(s, systems, o.rounds, *idleRound)
+			fmt.Printf("%d idle destinations: %.4f cores; %s: %.4f cores\n", count, medianOf(cores[0]), lastRelease, medianOf(cores[1]))
+			fmt.Printf("  CPU against %s: %s\n", lastRelease, describeRatios(cores[0], cores[1]))
+		})
+	}
+}
+
 // measureSilentGroups compares the CPU time of a node whose pairs have all stopped sending with the last release's.
 func measureSilentGroups(s *harness.Stage, o options) {
 	const pairs = 1000

@@ -51,7 +51,7 @@ func main() {
 	var o options
 	var binary, scenarios string
 	flag.StringVar(&binary, "highlander", "", "the binary; built if empty")
-	flag.StringVar(&scenarios, "scenarios", "comparison,servers,steady,groups,burst,relabel,labelmap,metadata,dead-letters,destinations,convert,histograms,idle,silent,disk,wear,drain,large,cpu,standby,backlog,joiner,far,refused,outage,lasting,link,fills,single,pair,pairs,most,sizes,site,lossy,flaky,congested,zstd,compact,compact-backlog,compact-cost,apart,failover,regroup,million,witness,witness-link,overload,slow,verify,refill", "which to run")
+	flag.StringVar(&scenarios, "scenarios", "comparison,servers,steady,groups,burst,relabel,labelmap,metadata,dead-letters,destinations,convert,histograms,idle,idle-destinations,quick-start,silent,disk,wear,drain,large,cpu,standby,backlog,joiner,far,refused,outage,lasting,link,fills,single,pair,pairs,most,sizes,site,lossy,flaky,congested,zstd,compact,compact-backlog,compact-cost,apart,failover,regroup,million,witness,witness-link,overload,slow,verify,refill", "which to run")
 	flag.IntVar(&o.rounds, "rounds", 3, "rounds of the comparison")
 	flag.IntVar(&o.requests, "requests", 1000, "requests of a run of the comparison, 2000 samples each")
 	flag.IntVar(&o.pace, "pace", 200, "requests per second of each source of a pair, beside a standby")
@@ -83,11 +83,12 @@ func main() {
 				"overload": measureOverload, "slow": measureSlowJob, "regroup": measureRegrouping, "million": measureMillion,
 				"compact": measureCompactLive, "compact-backlog": measureCompactBacklog, "compact-cost": measureCompactCost,
 				"congested": measureCongestedLink, "zstd": measureZstdLive, "wear": measureWear, "witness": measureWitness,
+				"idle-destinations": measureIdleDestinations, "quick-start": measureQuickStart,
 				"flaky": measureFlakyLink, "witness-link": measureWitnessLink,
 				"comparison": measureComparison, "silent": measureSilentGroups, "histograms": measureHistograms,
 				"lossy": measureLossyLink, "apart": measureNodesApart, "failover": measureFailover, "verify": measureVerify, "refill": measureRefill}[scenario]
 			if !ok {
-				s.Fatalf("unknown scenario %q: want comparison, servers, steady, groups, burst, relabel, labelmap, metadata, dead-letters, destinations, convert, histograms, idle, silent, disk, wear, drain, large, cpu, standby, backlog, joiner, far, refused, outage, lasting, link, fills, single, pair, pairs, most, sizes, site, lossy, flaky, congested, zstd, compact, compact-backlog, compact-cost, apart, failover, regroup, million, witness, witness-link, overload, slow, verify or refill", scenario)
+				s.Fatalf("unknown scenario %q: want comparison, servers, steady, groups, burst, relabel, labelmap, metadata, dead-letters, destinations, convert, histograms, idle, idle-destinations, quick-start, silent, disk, wear, drain, large, cpu, standby, backlog, joiner, far, refused, outage, lasting, link, fills, single, pair, pairs, most, sizes, site, lossy, flaky, congested, zstd, compact, compact-backlog, compact-cost, apart, failover, regroup, million, witness, witness-link, overload, slow, verify or refill", scenario)
 			}
 			rows := seriesRows[scenario]
 			if o.series > 0 || rows == nil {

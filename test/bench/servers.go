@@ -196,9 +196,18 @@ func startServer(s *harness.Stage, replica int, targets []harness.Map, queues ..
 func startServerWithInterval(
 	s *harness.Stage, replica int, interval time.Duration, targets []harness.Map, queues ...harness.Map,
 ) *harness.Process {
-	name, home, address := fmt.Sprint("prometheus-k8s-", replica), s.TempDir(), harness.Address(harness.FreePort())
+	name := fmt.Sprint("prometheus-k8s-", replica)
 	labels := maps.Clone(externalLabels)
 	labels["prometheus_replica"] = name
+	return startNamedServer(s, name, labels, interval, targets, queues...)
+}
+
+// startNamedServer starts a real Prometheus server with these external labels.
+func startNamedServer(
+	s *harness.Stage, name string, labels map[string]string, interval time.Duration, targets []harness.Map,
+	queues ...harness.Map,
+) *harness.Process {
+	home, address := s.TempDir(), harness.Address(harness.FreePort())
 	config, err := json.Marshal(harness.Map{ // JSON is YAML
 		"global":         harness.Map{"scrape_interval": interval.String(), "external_labels": labels},
 		"scrape_configs": []harness.Map{{"job_name": "kubernetes", "static_configs": targets}},
