@@ -24,8 +24,9 @@ func TestWritesThatLoseAllSamplesAreObserved(t *testing.T) {
 		w.Header().Set("Observed", "yes")
 		return true
 	}
-	go port.Serve("", slog.New(slog.DiscardHandler))
-	defer port.ShutDown(time.Second)
+	served := make(chan error)
+	go func() { served <- port.Serve("", slog.New(slog.DiscardHandler)) }()
+	defer func() { expect.NoError(t, port.ShutDown(time.Second), <-served) }()
 	for _, tt := range []struct {
 		status     int
 		encoding   string

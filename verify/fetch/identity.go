@@ -12,7 +12,7 @@ import (
 
 const configPath = "/api/v1/status/config"
 
-// ErrSeveralServers means that a URL is that of a load balancer, such as a Kubernetes Service.
+// ErrSeveralServers means that a URL leads to a load balancer, such as a Kubernetes Service.
 var ErrSeveralServers = errors.New("leads to several servers")
 
 // closing keeps a connection from being used again. A Service chooses a server for each connection.
