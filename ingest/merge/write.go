@@ -74,7 +74,7 @@ func (m *Merger) Write(ctx context.Context, rq *decode.Request, turn Turn) (Writ
 	if err := m.prepare(w); err != nil {
 		return Written{}, err
 	}
-	m.deps.Log.Pack(w.Protocol, w.parts)
+	m.deps.Log.Pack(w.Request, w.parts)
 	if w.Scan.Counts.Samples() > 0 && m.switchovers.hasBackfilled(rq) {
 		w.isDuplicate = true
 	} else if err := m.propose(ctx, w); err != nil {

@@ -79,9 +79,12 @@ func (c DropCounts) Update(destinations []fsm.Destination, now time.Time) DropCo
 func (l *Observation) describeDrops(destination, reason string) (api.Problem, bool) {
 	count := l.Drops[dropID{destination, reason}]
 	age := max(l.Now.Sub(count.last), time.Second)
+	if age >= dropMemory(reason) {
+		return api.Problem{}, false
+	}
 	detail := fmt.Sprintf("At least %s, the last one %s ago.", humanize.Count(count.samples, "sample"), humanize.Duration(age))
 	return api.Problem{Subject: destination, Since: count.since, Detail: detail + l.quoteStorage(destination, reason)},
-		age < dropMemory(reason) && !l.isRestored(destination, reason)
+		!l.isRestored(destination, reason)
 }
 
 // isRestored reports whether recently lost samples were listed as gaps, and these gaps are closed. Some may be

@@ -114,16 +114,16 @@ func followHost(address string, from, to Node) string {
 }
 
 // moveServers returns the URLs of Prometheus servers, with the new host for those on the machine of a moved node.
-func (p *Plan) moveServers(servers []string) []string {
+func (p *Plan) moveServers(servers config.VerifyServers) config.VerifyServers {
 	moved := slices.Clone(servers)
 	for i, server := range servers {
-		address, err := url.Parse(server)
+		address, err := url.Parse(server.URL)
 		if err != nil {
 			continue
 		}
 		if k := slices.IndexFunc(p.moved, func(m move) bool { return m.from.Host() == address.Hostname() }); k >= 0 {
 			address.Host = strings.TrimSuffix(net.JoinHostPort(p.moved[k].to.Host(), address.Port()), ":")
-			moved[i] = address.String()
+			moved[i].URL = address.String()
 		}
 	}
 	return moved

@@ -52,7 +52,7 @@ type Plan struct {
 	IsSecure bool              // the nodes have the TLS and logins of --secure
 	WebFiles map[string][]byte // the files for TLS and logins that each folder gets, by name
 
-	servers map[string][]string // verify.prometheus of the existing nodes, by name
+	servers map[string]config.VerifyServers // verify.prometheus of the existing nodes, by name
 }
 
 // Node is an existing or new node of a Plan.
@@ -98,7 +98,7 @@ func HasNodeFolder(dir, name string) bool {
 // existing, and has all their cluster.join addresses in joined. The file of the first full node, or else of a witness,
 // becomes the template for new nodes, and supplies the destinations.
 func Read(dir string) (*Plan, error) {
-	plan := &Plan{Dir: dir, servers: map[string][]string{}}
+	plan := &Plan{Dir: dir, servers: map[string]config.VerifyServers{}}
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err

@@ -20,9 +20,9 @@ const packagedConfig = "/etc/highlander/"
 
 var (
 	// pathKey matches the keys whose values are paths, in highlander's file and in the files of includeKey.
-	pathKey = regexp.MustCompile(`(_file|_http_config|^certificate(_key)?_path|^files)$`)
+	pathKey = regexp.MustCompile(`(_file|http_config|^certificate(_key)?_path|^files)$`)
 	// includeKey matches the keys that name a YAML file, which can refer to further files.
-	includeKey = regexp.MustCompile(`(^config_file|_http_config)$`)
+	includeKey = regexp.MustCompile(`(^config_file|http_config)$`)
 	// skippedKeys have the node's own certificates below them, or keys that the operator chooses.
 	skippedKeys = []string{"cluster", "headers", "basic_auth_users", "endpoint_params", "claims"}
 )

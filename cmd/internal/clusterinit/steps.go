@@ -188,10 +188,14 @@ func (s nextSteps) printMovedServers() {
 		if slices.Equal(servers, s.plan.servers[n.Name]) {
 			continue
 		}
-		for i := range servers {
-			servers[i] = strconv.Quote(config.RedactURL(servers[i]))
+		entries := make([]string, len(servers))
+		for i, server := range servers {
+			entries[i] = strconv.Quote(config.RedactURL(server.URL))
+			if server.HTTPConfig != "" {
+				entries[i] = fmt.Sprintf("{url: %s, http_config: %q}", entries[i], server.HTTPConfig)
+			}
 		}
-		value := strings.Join(servers, ", ")
+		value := strings.Join(entries, ", ")
 		file := humanize.ShellWord(cmp.Or(s.plan.Base, filepath.Join(s.plan.Dir, n.Name, NodeFile)))
 		files[value] = slices.Compact(append(files[value], file))
 	}
