@@ -101,7 +101,9 @@ func (s *Server) lead(ctx context.Context) {
 	}
 	s.gate.Update() // this node has just applied the whole log, so earlier results may be out of date
 	retainer := s.retainer()
-	if s.state.Retained().From == 0 { // until the first retention is committed, refused samples are not held
+	// Until the first retention is committed, refused samples are not held. With storage.retention, the retainer must
+	// see a backlog before its delivery begins.
+	if s.state.Retained().From == 0 || retainer.Duration() > 0 {
 		retainer.Update(ctx)
 	}
 	s.finder.Update()

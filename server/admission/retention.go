@@ -1,10 +1,8 @@
 package admission
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
-	"math/bits"
 	"slices"
 	"time"
 
@@ -23,8 +21,6 @@ const (
 	backlogSlack = 64
 	// gapHoldFor is how long the log keeps refused samples that would close a gap. It covers a long weekend.
 	gapHoldFor = 5 * 24 * time.Hour
-	// usualWait is how long a sample may wait for delivery without lengthening the retention.
-	usualWait = 5 * time.Second
 )
 
 // Retainer tells the state how long the log keeps delivered samples, and how much room they have on the node with the
@@ -41,44 +37,12 @@ type Retainer struct {
 	Changed  func() <-chan struct{} // see Gate.Changed
 
 	ceiling uint64 // see limitGrowth; 0 while no voter is ignored
-	waits   *waits // nil until this leader's first update
+	waits   backlogWaits
 }
 
-// waits remembers how long the samples had waited that were delivered within the retention. It uses the log's clock.
-type waits struct {
-	since, wait int64           // of the oldest waiting entry, at the last update
-	deliveredAt map[int64]int64 // by rounded wait
-}
-
-// duration returns for how long the log must keep an entry after accepting it, so that it stays for keep after its
-// delivery. The state knows only when entries were accepted, so this adds the longest recent wait.
-func (w *waits) duration(keep, waitingSince, now int64) int64 {
-	usual := max(usualWait.Milliseconds(), keep/retentionSlack)
-	if waitingSince != w.since && w.wait > usual {
-		w.deliveredAt[roundUp(w.wait)] = now
-	}
-	w.since, w.wait = waitingSince, now-waitingSince
-	duration := keep
-	if keep > 0 && w.wait > usual { // the backlog must not be released in the moment of its delivery
-		duration = max(keep, roundUp(w.wait+fsm.ClockJumpMax.Milliseconds()))
-	}
-	for wait, at := range w.deliveredAt {
-		if now-at >= keep {
-			delete(w.deliveredAt, wait)
-			continue
-		}
-		w.deliveredAt[wait] = min(at, now) // the clock may have been set back
-		duration = max(duration, keep+wait)
-	}
-	return duration
-}
-
-// roundUp adds at most an eighth, so that a growing wait causes few entries in the log.
-func roundUp(ms int64) int64 { return ms | (1<<bits.Len64(uint64(ms)>>4) - 1) }
-
-// RunOnLeader keeps the retention up to date until ctx is done.
+// RunOnLeader keeps the retention up to date until ctx is done. Each leadership needs a new Retainer.
 func (r *Retainer) RunOnLeader(ctx context.Context) error {
-	r.ceiling, r.waits = 0, nil
+	r.ceiling = 0
 	for range periodic.BusyTicks(ctx, retentionInterval, r.Changed) {
 		r.Update(ctx)
 	}
@@ -91,14 +55,9 @@ func (r *Retainer) Update(ctx context.Context) {
 	limit, isComplete := r.LogLimit()
 	now := min(r.Now().UnixMilli(), r.State.LogClock()) // holds expire by this time, so one wrong clock must not decide it
 	now -= ExtraHold(r.State).Milliseconds()
-	keep, clock, present := r.Duration().Milliseconds(), r.State.LogClock(), r.State.Retained()
-	if r.waits == nil { // the last leader may just have delivered a backlog
-		r.waits = &waits{deliveredAt: map[int64]int64{present.Duration - keep: clock}}
-	}
-	wanted := fsm.Retention{Duration: keep, MaxBytes: r.room(uint64(limit)), Time: now}
-	if clock > 0 { // entries from before the cluster's first batch have no time
-		wanted.Duration = r.waits.duration(keep, cmp.Or(present.WaitingSince, r.waits.since, clock), clock)
-	}
+	present := r.State.Retained()
+	duration := r.waits.extend(r.Duration().Milliseconds(), present, r.State.LogClock())
+	wanted := fsm.Retention{Duration: duration, MaxBytes: r.room(uint64(limit)), Time: now}
 	wanted.MaxBytes = r.limitGrowth(wanted)
 	next, isDue := nextRetention(present, wanted, isComplete)
 	// Room for a backlog does not wait for the limit of a node that is down, which must store that backlog anyway.

@@ -12,7 +12,7 @@ import (
 	"github.com/highlander-io/highlander/test/expect"
 )
 
-// waitRig gets a batch every ten seconds of a clock of its own.
+// waitRig gets a batch every ten seconds, by a simulated clock.
 type waitRig struct {
 	*roomRig
 	now     time.Time
@@ -50,7 +50,8 @@ func (r *waitRig) pass(d time.Duration, isUp bool) {
 func (r *waitRig) elect() {
 	old := r.retainer
 	r.retainer = admission.Retainer{
-		State: old.State, Now: old.Now, Duration: old.Duration, LogLimit: old.LogLimit, Commit: old.Commit, Members: old.Members,
+		State: old.State, Now: old.Now, Duration: old.Duration, LogLimit: old.LogLimit, Commit: old.Commit,
+		Members: old.Members,
 	}
 }
 
@@ -92,4 +93,24 @@ func TestABacklogIsNotRetainedWithoutRetention(t *testing.T) {
 	r.pass(3*time.Hour, false)
 	r.pass(time.Minute, true)
 	expect.Equal(t, "entries", r.commits, 0)
+}
+
+func TestABacklogIsReleasedWhenTheRetentionIsTurnedOff(t *testing.T) {
+	r := newWaitRig(t, time.Hour)
+	r.pass(3*time.Hour, false)
+	r.pass(time.Minute, true)
+	last := r.state.Applied()
+	r.retainer.Duration = func() time.Duration { return 0 }
+	r.pass(time.Minute, true)
+	expect.Equal(t, "the backlog is released", r.state.Retained().From > last, true)
+}
+
+// A new leader updates the retention once before it delivers.
+func TestABacklogIsRetainedIfANewLeaderDeliversItImmediately(t *testing.T) {
+	r := newWaitRig(t, time.Hour)
+	first := r.state.Applied() + 1
+	r.pass(3*time.Hour, false)
+	r.elect()
+	r.pass(58*time.Minute, true)
+	expect.Equal(t, "the backlog is retained", r.state.Retained().From <= first, true)
 }
