@@ -63,16 +63,14 @@ type Shown struct {
 	// NamesHost is whether the last response had the header X-Server-Hostname. VictoriaMetrics and vmagent send it, but
 	// vmauth also adds it in front of any storage.
 	NamesHost Fact
-	// ShakesHands is whether it has returned the handshake of VictoriaMetrics and vmagent. It is asked only before
-	// native histograms are sent.
-	ShakesHands Fact
-	// IsIdentified says that the start page or the handshake has confirmed the header. It is asked only with a declared
-	// window, and Product and StreamDedupFlag only without one.
-	IsIdentified    bool
+	// ShakesHands is whether it has returned the handshake of VictoriaMetrics and vmagent. It is asked before native
+	// histograms are sent, and before a window is tested if the start page names no product.
+	ShakesHands     Fact
 	Product         Product
 	StreamDedupFlag string
 	IsHighlander    Fact // whether the destination's own response came from a highlander
 	RefusesV2       bool // it has refused remote write 2.0, and has not confirmed a request in it since
+	ConfirmsV2      bool // it has confirmed a request in remote write 2.0, and has not refused one since
 	// HasContradiction says that ContradictsWindow is true for some tenant.
 	HasContradiction bool
 
@@ -82,13 +80,18 @@ type Shown struct {
 	ContradictsWindow bool // it has refused a repeat within the declared window
 }
 
+// IsIdentified reports whether more than the header shows that the storage is VictoriaMetrics or vmagent.
+func (s Shown) IsIdentified() bool { return s.Product != UnknownProduct || s.ShakesHands == Yes }
+
 // Allowed is how a storage may be used.
 type Allowed struct {
 	Repeats
 	Order
 	// IsOnlyV1 says that the storage gets only remote write 1.0, and so custom buckets of 2.0 as classic series.
-	IsOnlyV1      bool
-	CustomBuckets CustomBuckets
+	IsOnlyV1 bool
+	// NeedsV2ForHistograms says that a 1.0 request with native histograms must be sent as 2.0.
+	NeedsV2ForHistograms bool
+	CustomBuckets        CustomBuckets
 	// MayAskHandshake says that the handshake can settle CustomBuckets, also if the request for the header has failed.
 	MayAskHandshake bool
 	// ReadsZstd says that zstd can be advised, because the storage reads it and the operator has made no choice.
@@ -155,9 +158,11 @@ func Decide(d Declared, s Shown) Allowed {
 	}
 	// VictoriaMetrics and vmagent refuse no sample for its time, so a test would only store copies. A declared window
 	// goes untested only if more than the header says so, because a wrong one can lose a backlog.
-	acceptsAnyAge := s.NamesHost == Yes && (!d.reliesOnWindow() || s.IsIdentified)
-	// If all sources send 1.0, only the handshake shows that VictoriaMetrics does not read 2.0.
-	isOnlyV1 := d.Protocol == wire.V1 || s.RefusesV2 || s.ShakesHands == Yes
+	acceptsAnyAge := s.NamesHost == Yes && (!d.reliesOnWindow() || s.IsIdentified())
+	// If all sources send 1.0, only the handshake shows that VictoriaMetrics does not read 2.0. GreptimeDB returns the
+	// handshake too, but confirms 2.0, and accepts native histograms only in that protocol.
+	needsV2 := d.Protocol == wire.V2 && s.ShakesHands == Yes && s.ConfirmsV2
+	isOnlyV1 := d.Protocol == wire.V1 || s.RefusesV2 || s.ShakesHands == Yes && !needsV2
 	customBuckets := decideCustomBuckets(s, isOnlyV1)
 	return Allowed{
 		Repeats:         decideRepeats(d, s, acceptsAnyAge),
@@ -169,6 +174,8 @@ func Decide(d Declared, s Shown) Allowed {
 		ReadsZstd:         !d.HasCompression && (s.NamesHost == Yes || s.ShakesHands == Yes) && s.IsHighlander != Yes,
 		StreamDedupFlag:   s.StreamDedupFlag,
 		RemembersMetadata: s.Product == VictoriaMetrics,
+
+		NeedsV2ForHistograms: needsV2,
 	}
 }
 
@@ -192,7 +199,7 @@ func decideRepeats(d Declared, s Shown, acceptsAnyAge bool) Repeats {
 		MayTestRepeats: !acceptsAnyAge,
 	}
 	// A vmagent forwards samples to a storage that may have no out-of-order window.
-	if acceptsAnyAge && s.Product != VMAgent {
+	if acceptsAnyAge && (s.Product != VMAgent || d.Window > 0) {
 		r.SafeSpan = unlimited
 	}
 	if r.SafeSpan > 0 || r.TrustsWindow {
@@ -228,14 +235,15 @@ func decideOrder(d Declared, s Shown, acceptsAnyAge bool) Order {
 	default:
 		o.Reason = "the storage's window is not known; set out_of_order_time_window"
 	}
-	o.MayReorder = o.Reach > 0 && s.Product == VictoriaMetrics
+	// Reordering can send samples twice. The manual asks for deduplication only if no window is declared.
+	o.MayReorder = o.Reach > 0 && s.Product == VictoriaMetrics && d.Window == 0
 	return o
 }
 
 // decideCustomBuckets heeds the header only for a storage that gets 1.0: vmauth may be in front of one that reads 2.0.
 func decideCustomBuckets(s Shown, isOnlyV1 bool) CustomBuckets {
 	switch {
-	case s.ShakesHands == Yes:
+	case isOnlyV1 && s.ShakesHands == Yes:
 		return ConvertForHandshake
 	case isOnlyV1 && s.NamesHost == Unknown:
 		return AskForHeader

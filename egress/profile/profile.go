@@ -119,30 +119,15 @@ func (p *Profile) Contradiction() (c Contradiction, isFound bool) {
 	return p.contradictions[slices.Min(slices.Collect(maps.Keys(p.contradictions)))], true
 }
 
-// Question is a way to find out which program responds.
-type Question uint8
-
-// The questions.
-const (
-	NoQuestion Question = iota
-	// AskProduct reads the start page and the flags, which tells VictoriaMetrics from vmagent.
-	AskProduct
-	// AskIdentity tells both from a proxy in front of a storage whose window must be tested.
-	AskIdentity
-)
-
-// TakeQuestion returns the question that is due after a response that names its host, and postpones the next one.
-func (p *Profile) TakeQuestion() Question {
+// TakeProductQuestion reports whether it is time to ask which program responds, and postpones the next question.
+func (p *Profile) TakeProductQuestion() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if time.Now().Before(p.askAgain) {
-		return NoQuestion
+		return false
 	}
 	p.askAgain = time.Now().Add(unansweredFor)
-	if p.declared.Window > 0 {
-		return AskIdentity
-	}
-	return AskProduct
+	return true
 }
 
 func (p *Profile) record(change func()) {
@@ -158,7 +143,7 @@ func (p *Profile) Record(change func(*Shown)) {
 	p.record(func() { change(&p.shown) })
 }
 
-// RecordProduct records the answer to AskProduct. With a flag the question returns sooner, so that its problem clears
+// RecordProduct records which program responds. With a flag the question returns sooner, so that its problem clears
 // soon after the flag is removed.
 func (p *Profile) RecordProduct(product Product, streamDedupFlag string) {
 	p.record(func() {
@@ -168,14 +153,6 @@ func (p *Profile) RecordProduct(product Product, streamDedupFlag string) {
 		if streamDedupFlag != "" {
 			p.askAgain = time.Now().Add(badFor)
 		}
-	})
-}
-
-// RecordIdentity records the answer to AskIdentity.
-func (p *Profile) RecordIdentity(isIdentified bool) {
-	p.record(func() {
-		p.shown.IsIdentified = isIdentified
-		p.askAgain = time.Now().Add(goodFor)
 	})
 }
 

@@ -69,7 +69,7 @@ func (s *Sender) attempt(ctx context.Context, p *part, inRow *int) (client.Answe
 	s.Metrics.inFlight.Inc()
 	a, err := s.send(r, client.Request{
 		Tenant: r.Tenant, Protocol: r.Protocol, Body: body, Samples: sent, Patience: s.patienceFor(p),
-		Zstd: s.Limits.IsZstd, Compact: s.Limits.IsCompact,
+		Zstd: s.Limits.IsZstd, Compact: s.Limits.IsCompact, HasHistograms: r.Counts().Histograms > 0,
 		OnSilence: func(why string) {
 			if samples > 0 { // also for a probe, because other requests may be waiting for it
 				s.Health.RecordFailure(r, flow.Retrying, why, false)
