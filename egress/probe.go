@@ -25,6 +25,9 @@ import (
 // ErrUnsupportedProtocol is wrapped by the error of a Probe whose protocol the destination refuses.
 var ErrUnsupportedProtocol = errors.New("it does not accept the protocol")
 
+// ErrCompressed is wrapped by the error of a Probe whose failed request had another compression than Snappy.
+var ErrCompressed = errors.New("sent with compression")
+
 // Probe sends one sample to a destination at once, not through the log. If the destination refuses it, the error has the answer. tooOld
 // says whether the sample was refused only for its time. With the zero time, the request has no series.
 // A destination that is set to remote write 2.0 also gets the 1.0 batches of sources and refills, so Probe tests both.
@@ -34,13 +37,21 @@ func Probe(ctx context.Context, r *config.RemoteWrite, tenant string, at time.Ti
 		return false, err
 	}
 	defer c.Close()
-	answer, err := sendProbe(ctx, c, protocol, tenant, at)
+	request := client.Request{
+		Tenant: tenant, Protocol: protocol,
+		Zstd: r.Compression == config.CompressionZstd, Compact: r.Compression == config.CompressionCompact,
+	}
+	answer, err := sendProbe(ctx, c, request, at)
 	if err == nil && answer.Outcome == client.Delivered && protocol == wire.V2 && !c.Profile().Allowed().IsOnlyV1 && !at.IsZero() {
-		answer, err = sendProbe(ctx, c, wire.V1, tenant, at.Add(time.Millisecond))
+		request.Protocol = wire.V1
+		answer, err = sendProbe(ctx, c, request, at.Add(time.Millisecond))
 		answer.Text += " (for a sample that came by remote write 1.0)"
 	}
 	if err != nil || answer.Outcome == client.Delivered {
 		return false, err
+	}
+	if answer.Status != 0 && answer.Outcome != client.Refused && answer.Encoding != "snappy" {
+		return false, fmt.Errorf("%s (%w: %s)", answer, ErrCompressed, r.Compression)
 	}
 	if answer.Status == http.StatusUnsupportedMediaType {
 		return false, fmt.Errorf("%w: %s", ErrUnsupportedProtocol, answer)
@@ -48,19 +59,20 @@ func Probe(ctx context.Context, r *config.RemoteWrite, tenant string, at time.Ti
 	return answer.Outcome == client.Refused && answer.Reason.AboutTime(), errors.New(answer.String())
 }
 
-func sendProbe(
-	ctx context.Context, c *client.Client, newest wire.Protocol, tenant string, at time.Time,
-) (client.Answer, error) {
+// sendProbe sends one sample, or none for the zero time. r has the tenant, the compression and the newest protocol.
+func sendProbe(ctx context.Context, c *client.Client, r client.Request, at time.Time) (client.Answer, error) {
 	if at.IsZero() {
-		return c.Send(ctx, emptyRequest(tenant)), nil
+		r.Protocol, r.Body = wire.V1, wire.Compress(nil, nil)
+		return c.Send(ctx, r), nil
 	}
 	answer := client.Answer{Outcome: client.WrongProtocol}
-	for protocol := newest; answer.Outcome == client.WrongProtocol && protocol >= wire.V1; protocol-- { // a delivery also changes to 1.0
-		body, err := probeBody(protocol, at.UnixMilli())
+	for ; answer.Outcome == client.WrongProtocol && r.Protocol >= wire.V1; r.Protocol-- { // a delivery also changes to 1.0
+		body, err := probeBody(r.Protocol, at.UnixMilli())
 		if err != nil {
 			return answer, err
 		}
-		answer = c.Send(ctx, client.Request{Tenant: tenant, Protocol: protocol, Body: wire.Compress(nil, body), Samples: 1})
+		r.Body, r.Samples = wire.Compress(nil, body), 1
+		answer = c.Send(ctx, r)
 	}
 	return answer, nil
 }
@@ -188,6 +200,8 @@ type LateCheck struct {
 	Refusal string // the response, if the destination has refused the sample for its time
 	// ConfirmsAnyAge says that the destination accepts samples whether it stores them or not.
 	ConfirmsAnyAge bool
+	// KeepsOldSamples says that the response to the control sample seems to come from VictoriaMetrics or vmagent.
+	KeepsOldSamples bool
 }
 
 // CheckLate tests whether a destination accepts a tenant's sample with timestamp at after it has received a newer one.
@@ -228,6 +242,16 @@ func ProbeLate(ctx context.Context, r *config.RemoteWrite, tenant string, at tim
 	return ageCheck{c, protocol, tenant}.run(ctx, at)
 }
 
+// ProbeAnyAge tests whether a destination confirms a sample that is a year old. Like ProbeLate, it must follow Probe.
+func ProbeAnyAge(ctx context.Context, r *config.RemoteWrite, tenant string) (LateCheck, error) {
+	c, protocol, err := newDoctorClient(r)
+	if err != nil {
+		return LateCheck{}, err
+	}
+	defer c.Close()
+	return ageCheck{c, protocol, tenant}.offerControl(ctx, time.Now())
+}
+
 // ageCheck tests whether a storage accepts a sample of a given age in a series that already has a newer one.
 type ageCheck struct {
 	client   *client.Client
@@ -242,7 +266,12 @@ func (c ageCheck) run(ctx context.Context, at time.Time) (LateCheck, error) {
 	if refusal, err := c.offer(ctx, at); refusal != "" || err != nil {
 		return LateCheck{Refusal: refusal}, err
 	}
-	control, err := sendProbe(ctx, c.client, c.protocol, c.tenant, at.Add(-controlAge))
+	return c.offerControl(ctx, at)
+}
+
+// offerControl sends a sample that is a year older than at.
+func (c ageCheck) offerControl(ctx context.Context, at time.Time) (LateCheck, error) {
+	control, err := sendProbe(ctx, c.client, c.request(), at.Add(-controlAge))
 	if err != nil {
 		return LateCheck{}, err
 	}
@@ -250,13 +279,17 @@ func (c ageCheck) run(ctx context.Context, at time.Time) (LateCheck, error) {
 	if result == probe.NoEvidence {
 		return LateCheck{}, fmt.Errorf("the request with a control sample has failed: %s", control)
 	}
-	return LateCheck{ConfirmsAnyAge: result == probe.SampleAccepted}, nil
+	return LateCheck{ConfirmsAnyAge: result == probe.SampleAccepted, KeepsOldSamples: control.NamesHost}, nil
+}
+
+func (c ageCheck) request() client.Request {
+	return client.Request{Tenant: c.tenant, Protocol: c.protocol}
 }
 
 // offer sends one sample, and returns the response if that refuses it for its time. If the sample is accepted, both
 // results are empty. Any other response is an error, because it says nothing about the out-of-order window.
 func (c ageCheck) offer(ctx context.Context, at time.Time) (refusal string, err error) {
-	a, err := sendProbe(ctx, c.client, c.protocol, c.tenant, at)
+	a, err := sendProbe(ctx, c.client, c.request(), at)
 	if err != nil {
 		return "", err
 	}

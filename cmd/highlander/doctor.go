@@ -19,10 +19,10 @@ const packagedConfig = "/etc/highlander/highlander.yml"
 func doctorCommand(p *program) *cli.Command {
 	return &cli.Command{
 		Name: "doctor", ArgsUsage: "[FILE]", Usage: "check configuration, nodes, clocks and destinations",
-		Description: "FILE is a configuration file, by default the local node's. The command sends each destination two samples of the\n" +
-			"series highlander_doctor: a current one, and one about as old as its out_of_order_time_window, or else two hours\n" +
-			"old. While old samples are waiting for delivery, it sends only one sample of their age. If no node can tell\n" +
-			"whether samples are waiting, it sends a request without samples.\n" +
+		Description: "FILE is a configuration file, by default the local node's. The command sends each destination samples of the\n" +
+			"series highlander_doctor: a current one, one about as old as its out_of_order_time_window or else two hours old,\n" +
+			"and one that is a year old. While old samples are waiting for delivery, it sends no newer sample. If no node can\n" +
+			"tell whether samples are waiting, it sends a request without samples. It also queries the URLs under verify.\n" +
 			"The exit status is 1 if something is wrong.",
 		Flags: adminFlags(
 			&cli.StringFlag{Name: "tenant", Usage: "`TENANT` the tenant of the test samples (X-Scope-OrgID)"},
@@ -39,6 +39,7 @@ func runDoctor(c *invocation) error {
 	in := doctor.Input{
 		Now: c.now(), Tenant: c.String("tenant"), WriteSamples: c.Bool("write-samples"),
 		Probe: egress.Probe, ProbeLate: egress.ProbeLate, AskBuffer: egress.AskBuffer, AskStreamDedup: egress.AskStreamDedup,
+		ProbeAnyAge: egress.ProbeAnyAge,
 	}
 	in.NoNode = c.nodeClient().status(&in.Status)
 	var err error

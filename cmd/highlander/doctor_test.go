@@ -59,7 +59,7 @@ func fakeStorage(t *testing.T, answer func(w http.ResponseWriter, age time.Durat
 
 // `doctor` describes each kind of destination, and nodes that do not answer.
 func TestDoctor(t *testing.T) {
-	good := fakeStorage(t, func(http.ResponseWriter, time.Duration) {})
+	good := fakeStorage(t, refuseAncient)
 	young := fakeStorage(t, func(w http.ResponseWriter, age time.Duration) {
 		if age > time.Hour {
 			http.Error(w, "out of bounds", http.StatusBadRequest)

@@ -119,7 +119,9 @@ func (d *doctor) probeForBacklog(r *config.RemoteWrite, tenant string) {
 		d.reportFailedProbe(r, err)
 	default:
 		d.addFinding(Fine, r.Name+" accepts a sample as old as those waiting for delivery; newer samples are not tested yet", "")
-		if window := configuredWindow(r); window > 0 {
+		if window := configuredWindow(r); window == 0 {
+			d.checkValidation(r, tenant)
+		} else {
 			d.addFinding(api.Warning, fmt.Sprintf("the out_of_order_time_window of %s is not confirmed for %s", exactly(window), r.Name),
 				"That needs a new sample, which could make the storage refuse the backlog. Run doctor again after the backlog is delivered.")
 		}
@@ -145,8 +147,24 @@ func (d *doctor) probeDestination(r *config.RemoteWrite, tenant string) {
 	case err != nil:
 		d.addFinding(api.Warning, r.Name+" accepts samples, but fails intermittently: "+err.Error(), "")
 	default:
-		d.addFinding(Fine, r.Name+" accepts samples, including old ones; if it acknowledges samples before validating them, "+
-			"as vmagent does, its 2xx does not show what is stored", "")
+		d.addFinding(Fine, r.Name+" accepts samples, including old ones", "")
+		d.checkValidation(r, tenant)
+	}
+}
+
+// checkValidation reports a storage that acknowledges samples of any age, because the other tests prove nothing there.
+func (d *doctor) checkValidation(r *config.RemoteWrite, tenant string) {
+	ctx, cancel := context.WithTimeout(d.ctx, 2*doctorTimeout)
+	defer cancel()
+	switch check, err := d.in.ProbeAnyAge(ctx, r, tenant); {
+	case err != nil:
+		d.addFinding(api.Warning, fmt.Sprintf("%s may acknowledge old samples without storing them: %s", r.Name, err), "")
+	case check.ConfirmsAnyAge && check.KeepsOldSamples:
+		d.addFinding(Fine, r.Name+" acknowledges samples before validating them, as VictoriaMetrics and vmagent do", "")
+	case check.ConfirmsAnyAge:
+		d.addFinding(api.Warning, r.Name+" may discard an old backlog: "+provesNothing,
+			"Set out_of_order_time_window to the age up to which the storage keeps samples. "+
+				"In Mimir, also set the limit enforce_out_of_order_window_on_distributor.")
 	}
 }
 
@@ -180,8 +198,11 @@ func (d *doctor) reportFailedProbe(r *config.RemoteWrite, err error) {
 			"If the storage accepts only remote write 2.0, set protobuf_message: "+config.MessageV2+".")
 		return
 	}
-	d.addFinding(api.Critical, r.Name+" is unreachable or refuses writes: "+err.Error(),
-		"Check that it is running, and that its url and credentials are correct. If it requires a tenant, name one: --tenant NAME")
+	action := "Check that it is running, and that its url and credentials are correct. If it requires a tenant, name one: --tenant NAME"
+	if errors.Is(err, egress.ErrCompressed) {
+		action = "If a gateway refuses that encoding, remove compression from the destination. " + action
+	}
+	d.addFinding(api.Critical, r.Name+" is unreachable or refuses writes: "+err.Error(), action)
 }
 
 // youngestSample is the age at which the search for a storage's window ends.

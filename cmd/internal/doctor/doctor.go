@@ -46,6 +46,8 @@ type Input struct {
 	AskStreamDedup func(ctx context.Context, r *config.RemoteWrite, tenant string) string
 	// ProbeLate asks a destination whether it accepts a late sample; see egress.ProbeLate.
 	ProbeLate func(ctx context.Context, r *config.RemoteWrite, tenant string, at time.Time) (egress.LateCheck, error)
+	// ProbeAnyAge finds out whether a destination confirms samples of any age; see egress.ProbeAnyAge.
+	ProbeAnyAge func(ctx context.Context, r *config.RemoteWrite, tenant string) (egress.LateCheck, error)
 }
 
 // Configuration is the configuration to check.
@@ -101,6 +103,7 @@ func Run(ctx context.Context, in *Input) (found []Finding, isWrong bool) {
 		d.listWitnesses()
 		if !d.config.Node.Witness {
 			d.checkDestinations(in.Tenant)
+			d.checkVerify()
 		}
 	}
 	switch problems := in.Status.Problems; {
