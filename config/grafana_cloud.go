@@ -7,11 +7,24 @@ import (
 	"time"
 )
 
-// IsGrafanaCloud reports whether a URL leads to Grafana Cloud. Its Adaptive Metrics discards a sample that is 90 seconds
-// behind another series of the same aggregate, so all series must advance together.
+// IsGrafanaCloud reports whether a URL leads to Grafana Cloud. Its Adaptive Metrics discards a sample that is more than
+// 90 seconds behind another series of the same aggregate, so all series must advance together.
 func IsGrafanaCloud(address string) bool {
+	return strings.HasSuffix(hostnameOf(address), ".grafana.net")
+}
+
+// IsAzureMonitor reports whether the destination's URL leads to Azure Monitor, in any of Azure's clouds.
+func (r *RemoteWrite) IsAzureMonitor() bool {
+	return strings.Contains(hostnameOf(r.URL), ".ingest.monitor.azure.")
+}
+
+// hostnameOf returns the host name of a URL in lower case and without a final dot, or "" if the URL is invalid.
+func hostnameOf(address string) string {
 	u, err := url.Parse(address)
-	return err == nil && strings.HasSuffix(strings.ToLower(u.Hostname()), ".grafana.net")
+	if err != nil {
+		return ""
+	}
+	return strings.TrimSuffix(strings.ToLower(u.Hostname()), ".")
 }
 
 // mayAggregate reports whether the destination is Grafana Cloud, and the operator has not decided about regrouping.

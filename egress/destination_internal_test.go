@@ -14,6 +14,7 @@ func TestGrafanaCloudIsNotRegroupedByDefault(t *testing.T) {
 	}{
 		{"stack.grafana.net", config.RepeatsAuto, profile.No},
 		{"stack.grafana.net:443", "", profile.No},
+		{"Stack.Grafana.net.", "", profile.No},
 		{"stack.grafana.net", config.RepeatsAccepted, profile.Yes},
 		{"grafana.net.example", config.RepeatsAuto, profile.Unknown},
 	} {

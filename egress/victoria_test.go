@@ -69,3 +69,16 @@ func TestVictoriaMetricsGetsMetadataAgainAfterItsRestart(t *testing.T) {
 		expect.Equal(t, "outcome", outcome(c.drained(t, "lts")), "delivered 13, dead letters 0, dropped map[]")
 	})
 }
+
+func TestStreamDedupIsReportedDespiteAWindow(t *testing.T) {
+	run(t, "", func(t *testing.T) {
+		c, s := newRig(t, withHeader("X-Server-Hostname", "vm"))
+		s.startPage, s.flagsPage = "Single-node VictoriaMetrics", `-streamAggr.dedupInterval="30s"`
+		d := withDefaults()
+		d.OutOfOrderTimeWindow = configuredWindow(12 * time.Hour)
+		e := c.egress(d)
+		c.lead(e)
+		c.scrapeFor(time.Minute, []string{"a"})
+		expect.Equal(t, "flag", statusOf(e, "lts").StreamDedupFlag, "-streamAggr.dedupInterval=30s")
+	})
+}

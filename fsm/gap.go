@@ -15,7 +15,7 @@ const (
 	CauseRepair   = "repair"   // `wal repair` could not read a part of the backlog
 	CauseMoved    = "moved"    // series had moved to the destination, and their former owner got another account
 	CauseSeveral  = "several"  // gaps with different causes were merged
-	// CauseUnconfirmed is for an old backlog that was acknowledged by a storage that acknowledges samples of any age.
+	// CauseUnconfirmed means that the storage has acknowledged an old backlog, and may then have discarded it.
 	CauseUnconfirmed = "unconfirmed"
 )
 

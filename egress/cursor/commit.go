@@ -260,6 +260,9 @@ func (c *Committer) addAccounts(st *Step) error {
 		}
 		c.tally.Add(a.Tally)
 		c.gaps.observe(a)
+		if a.Tally.Delivered > 0 && c.raft.OnDelivered != nil {
+			c.raft.OnDelivered(a)
+		}
 		c.reportLargeLoss(a)
 		c.passed = c.passed.Plus(a.Backlog)
 		c.letters = append(c.letters, a.Letters...)

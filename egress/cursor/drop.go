@@ -160,14 +160,17 @@ type DroppedPeriods map[fsm.GroupID]fsm.Period
 
 // Add extends the dropped period of the batch's group, so that it includes the batch's sample times.
 func (d DroppedPeriods) Add(b *backlog.Batch) {
-	if b.Counts.Samples() == 0 {
-		return
+	if b.Counts.Samples() > 0 {
+		d.Extend(b.Group, payload.PeriodOf(b))
 	}
-	p := payload.PeriodOf(b)
-	if known, isKnown := d[b.Group]; isKnown {
+}
+
+// Extend extends a group's period, so that it includes p.
+func (d DroppedPeriods) Extend(id fsm.GroupID, p fsm.Period) {
+	if known, isKnown := d[id]; isKnown {
 		p = fsm.Period{From: min(p.From, known.From), To: max(p.To, known.To)}
 	}
-	d[b.Group] = p
+	d[id] = p
 }
 
 // gaps returns a gap for each group, or a single gap for all groups if there are more than separateGapsMax.

@@ -219,9 +219,39 @@ func (f *gapFinder) commit(ctx context.Context, tally *payload.Tally) error {
 	f.outdated = 0
 	clear(f.replayRun)
 	if len(replayed) > 0 && f.hasOpenGap() {
-		return f.raft.commitGaps(ctx, fsm.OpClose, replayed)
+		return f.raft.commitGaps(ctx, fsm.OpClose, f.withoutUnconfirmed(replayed))
 	}
 	return f.raft.commitGaps(ctx, fsm.OpAdd, ended)
+}
+
+// withoutUnconfirmed cuts the missing parts of unconfirmed gaps out of replayed periods. The storage has acknowledged
+// those samples before, so another 2xx does not show that it has stored them.
+func (f *gapFinder) withoutUnconfirmed(replayed []fsm.GapRecord) []fsm.GapRecord {
+	gaps, _ := f.raft.State.Gaps()
+	for _, g := range gaps {
+		if g.Cause != fsm.CauseUnconfirmed || g.Destination != f.lane.Destination || g.Group == nil {
+			continue
+		}
+		for _, missing := range g.Missing {
+			replayed = cutOut(replayed, *g.Group, missing)
+		}
+	}
+	return replayed
+}
+
+// cutOut removes a period, including its ends, from the records of a group.
+func cutOut(records []fsm.GapRecord, id fsm.GroupID, p fsm.Period) (rest []fsm.GapRecord) {
+	for _, r := range records {
+		if *r.Group != id {
+			rest = append(rest, r)
+			continue
+		}
+		before, after := r, r
+		before.To = min(r.To, p.From-1)
+		after.From = max(r.From, p.To+1)
+		rest = append(rest, before, after)
+	}
+	return slices.DeleteFunc(rest, func(r fsm.GapRecord) bool { return r.From > r.To })
 }
 
 // hasOpenGap reports whether the destination has a gap that a replay could close. Without one, the replayed periods are

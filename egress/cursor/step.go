@@ -127,6 +127,8 @@ type Raft struct {
 	Logger             *slog.Logger
 	Drops              *flow.Drops
 	Jitter             *random.Source
+	// OnDelivered, if not nil, is called for each account with delivered samples before the cursor passes it.
+	OnDelivered func(*payload.Account)
 }
 
 // declined wraps the FSM's error for a command that was committed but not applied. Proposing it again would not help.

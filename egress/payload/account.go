@@ -216,6 +216,10 @@ func (a *Account) Join(next *Account) {
 	}
 }
 
+// BeginsBefore reports whether all samples of the account's first batch are older than ms. The oldest sample alone
+// would not show that, because an exporter may set old timestamps.
+func (a *Account) BeginsBefore(ms int64) bool { return a.firstNewest < ms }
+
 // recordCut records that the samples before a time are dropped. Lost uses that to report only the beginning of the
 // account's period as missing.
 func (a *Account) recordCut(before int64, samples uint64) {

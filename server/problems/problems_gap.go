@@ -44,6 +44,10 @@ func (l *Observation) describeGaps(subject, who string, gaps []api.Gap, flags st
 	if last.Site {
 		p.Action = last.SiteAdvice()
 	}
+	if last.Cause == fsm.CauseUnconfirmed {
+		p.Detail = fmt.Sprintf("Possibly missing: %s, %s.", last.MissingText(l.Now), last.PeriodText())
+		p.Action = "If the storage keeps samples of that age, set out_of_order_time_window in the destination. " + p.Action
+	}
 	if len(gaps) > 1 {
 		p.Text = fmt.Sprintf("%s %s", who, humanize.Count(len(gaps), "gap"))
 		p.Detail = fmt.Sprintf("The last one: %s. %s", last.CauseText(), p.Detail)
