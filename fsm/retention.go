@@ -177,6 +177,9 @@ func (f *FSM) Retained() Retained {
 	}
 	needed := f.state.lowestLiveCursor() + 1
 	found := Retained{Retention: r.Retention, From: r.from, Since: r.marks[0].time, WaitingSince: r.markOf(needed).time}
+	if i := slices.IndexFunc(r.marks, func(k mark) bool { return k.time > 0 }); i > 0 {
+		found.WaitingSince = max(found.WaitingSince, r.marks[i].time) // marks before a cluster's first batch have no time
+	}
 	if needed > r.from {
 		found.Bytes = r.markOf(needed).bytes - r.marks[0].bytes
 	}

@@ -34,7 +34,7 @@ func (w *backlogWaits) extend(retention int64, present fsm.Retained, now int64) 
 		return retention
 	}
 	usual := max(usualWait.Milliseconds(), retention/retentionSlack)
-	oldestAt := cmp.Or(present.WaitingSince, w.oldestAt, now)
+	oldestAt := cmp.Or(present.WaitingSince, now)
 	if oldestAt != w.oldestAt && w.oldestWait > usual {
 		w.deliveredAt[roundUp(w.oldestWait)] = now
 	}

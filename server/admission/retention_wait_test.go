@@ -105,8 +105,7 @@ func TestABacklogIsReleasedWhenTheRetentionIsTurnedOff(t *testing.T) {
 	expect.Equal(t, "the backlog is released", r.state.Retained().From > last, true)
 }
 
-// A new leader updates the retention once before it delivers.
-func TestABacklogIsRetainedIfANewLeaderDeliversItImmediately(t *testing.T) {
+func TestTheFirstBacklogIsRetainedAfterAnElection(t *testing.T) {
 	r := newWaitRig(t, time.Hour)
 	first := r.state.Applied() + 1
 	r.pass(3*time.Hour, false)
