@@ -60,9 +60,9 @@ func (d *doctor) checkVerify() {
 }
 
 func (d *doctor) configuredServers() (servers []fetch.Endpoint) {
-	for _, address := range d.config.Verify.Prometheus {
+	for _, server := range d.config.Verify.Prometheus {
 		servers = append(servers, fetch.Endpoint{
-			URL: address, ConfigFile: d.config.Verify.PrometheusHTTPConfig,
+			URL: server.URL, ConfigFile: cmp.Or(server.HTTPConfig, d.config.Verify.PrometheusHTTPConfig),
 			URLFlag: "verify.prometheus", ConfigFlag: "verify.prometheus_http_config",
 		})
 	}
