@@ -30,6 +30,7 @@ const (
 
 	// The pauses between the starts of two surveys.
 	pauseToConfirm = 10 * time.Second // something has changed, or the last result needs confirmation
+	pauseIfFaulty  = 20 * time.Second // a follower is reported, and its operator waits to see that a repair has worked
 	pauseIfDenied  = time.Minute
 	pauseIfHealthy = time.Hour
 
@@ -103,7 +104,7 @@ func (l *leadership) checkDelivery(ctx context.Context, self *cluster.NodeStatus
 		return
 	}
 	l.pause = pauseIfHealthy
-	if len(stalled) > 0 || s.leader.hasDenial() || len(s.faults()) > 0 || len(s.followers) < len(followers) {
+	if len(stalled) > 0 || s.leader.hasDenial() || len(s.followers) < len(followers) {
 		l.pause = pauseIfDenied
 	}
 	l.recordFaults(s)
@@ -206,6 +207,9 @@ func (l *leadership) recordFaults(s survey) {
 	}
 	l.suspects = found
 	l.faults.Store(slices.Collect(maps.Values(confirmed)))
+	if len(found) > 0 {
+		l.pause = min(l.pause, pauseIfFaulty)
+	}
 }
 
 // handOver transfers the leadership to the named node, or to the best one if to is empty. It does not stop delivery

@@ -249,3 +249,19 @@ func TestEmptyWriteIsNotRepeatedAtARateLimit(t *testing.T) {
 	limited := func(context.Context) (string, bool, error) { return "", false, egress.ErrLimited }
 	expect.Equal(t, "fewer writes than during an outage", writes(limited) < writes(unavailable)/2, true)
 }
+
+func TestRepairOfAFollowerShowsWithinHalfAMinute(t *testing.T) {
+	for repair := 2 * time.Minute; repair < 3*time.Minute; repair += 7 * time.Second {
+		isCut := func(s *site, node, _ string) bool { return node == "n3" && time.Since(s.began) < repair }
+		expect.Equal(t, "faults before the repair", len((&site{isCut: isCut}).run(t, repair).faults), 2)
+		expect.Equal(t, "faults after the repair", len((&site{isCut: isCut}).run(t, repair+30*time.Second).faults), 0)
+	}
+}
+
+func TestFollowerIsNotBlamedDuringAnOutageOfAllNodes(t *testing.T) {
+	isCut := func(s *site, node, to string) bool {
+		return node == "n3" || to == "a" && time.Since(s.began) > 2*time.Minute
+	}
+	faults := (&site{isCut: isCut}).run(t, 5*time.Minute).faults
+	expect.Equal(t, "only the working destination", slices.Equal(faults, []failover.Fault{{Node: "n3", Destination: "b", Error: "no response"}}), true)
+}

@@ -141,7 +141,18 @@ func (n *Node) UnreadableFiles() map[string]string { return n.files.Load().unrea
 func (n *Node) CannotDeliver() bool { return len(n.UnreadableFiles()) > 0 || n.last.Load().hasDenial() }
 
 // Faults returns the followers that could not deliver what this node delivers. It is empty unless this node leads.
-func (n *Node) Faults() []Fault { return n.faults.Load() }
+// While a destination fails for this node too, nothing shows whether a follower has been repaired, so it is left out.
+func (n *Node) Faults() []Fault {
+	faults := n.faults.Load()
+	if len(faults) == 0 {
+		return nil
+	}
+	statuses := n.deps.Delivery.Status()
+	return slices.DeleteFunc(slices.Clone(faults), func(f Fault) bool {
+		isFailing := func(s egress.Status) bool { return s.Name == f.Destination && egress.IsFailure(s.State) }
+		return slices.ContainsFunc(statuses, isFailing)
+	})
+}
 
 // Report returns what this node tells the others.
 func (n *Node) Report() Report {
