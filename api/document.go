@@ -62,7 +62,7 @@ func (d *Document) Summary() string {
 		data = "data is at risk"
 	case effects[WritesRejected]:
 		data = SourcesKeep
-	case slices.ContainsFunc(d.Problems, func(p Problem) bool { return p.Traits().LosesSamples && !p.Retried }):
+	case slices.ContainsFunc(d.Problems, func(p Problem) bool { return p.losesSamples() }):
 		data = "but some samples are lost"
 	case d.Gaps != nil:
 		gaps := *d.Gaps // a new site can be silent without a gap

@@ -64,6 +64,9 @@ const (
 	KindWithoutStandby    = "group_without_standby"
 )
 
+// ReasonSingleRequest is the Reason of requests_rejected after only one request, which does not prove a loss.
+const ReasonSingleRequest = "single_request"
+
 // About is the set of things that the subject of a problem can name.
 type About uint8
 
@@ -80,7 +83,7 @@ type Traits struct {
 	About  About
 	// Urgency ranks the warnings that lead to data loss if they persist. The highest comes first.
 	Urgency      int
-	LosesSamples bool // even as a warning, unless the problem is Retried
+	LosesSamples bool // even as a warning, unless the problem is Retried or about a single request
 	// Ended is the format of the log message for a problem that ends because its node or destination works again. If it
 	// ends for another reason, such as the removal of the node, the log repeats the problem's text.
 	Ended string
@@ -91,6 +94,10 @@ type Traits struct {
 
 // Traits returns the traits of the problem's kind.
 func (p *Problem) Traits() Traits { return traitsByKind[p.Kind] }
+
+func (p *Problem) losesSamples() bool {
+	return p.Traits().LosesSamples && !p.Retried && p.Reason != ReasonSingleRequest
+}
 
 // IsAbout reports whether the problem's subject can name such a thing.
 func (p *Problem) IsAbout(thing About) bool { return p.Traits().About&thing != 0 }

@@ -158,7 +158,7 @@ func TestAdviceNamesTheRemedy(t *testing.T) {
 		kind, want string
 		change     func(*Observation)
 	}{
-		{"destination_blocked", "protobuf_message (415)", func(l *Observation) {
+		{"destination_blocked", "protobuf_message", func(l *Observation) {
 			l.Destinations[0].State, l.Destinations[0].Error = egress.Blocked, "HTTP 415 Unsupported Media Type"
 		}},
 		{"destination_down", "secret has expired", func(l *Observation) {

@@ -24,8 +24,9 @@ const failingAfter = 3 * time.Second
 const UnconfiguredMax = 24 * time.Hour
 
 // findFailingDestinations returns a function that finds configured destinations that are in state, and have been failing
-// for at least failingAfter. sentence is a format string that takes the destination's name and error.
-func findFailingDestinations(state, sentence, action string) func(*Observation, func(api.Problem)) {
+// for at least failingAfter. sentence is a format string that takes the destination's name and error. advise
+// returns the action for an error.
+func findFailingDestinations(state, sentence string, advise func(err string) string) func(*Observation, func(api.Problem)) {
 	return func(l *Observation, report func(api.Problem)) {
 		for _, d := range l.Destinations {
 			hasFault := func(f config.CertificateFault) bool { return f.Usage == "destination/"+d.Name }
@@ -40,7 +41,7 @@ func findFailingDestinations(state, sentence, action string) func(*Observation, 
 			p := withMovedSeries(&d, api.Problem{
 				Subject: d.Name, Since: d.Since, Reason: egress.RefusalStatus(d.Error),
 				Cause: causeOf("error", l.commonPart(d.Error, d.Name), fmt.Sprint(login != "")),
-				Text:  fmt.Sprintf(sentence, d.Name, d.Error), Detail: l.backlogText(d.Name), Action: action + login,
+				Text:  fmt.Sprintf(sentence, d.Name, d.Error), Detail: l.backlogText(d.Name), Action: advise(d.Error) + login,
 			})
 			if failing-l.Now.Sub(d.Since) >= failingAfter {
 				p.Detail = fmt.Sprintf("Delivery has been failing for %s in total. %s", humanize.Duration(failing), p.Detail)
@@ -75,12 +76,23 @@ func (l *Observation) loginAdvice(destination string) string {
 
 // findDestinationDown finds destinations that are not responding, or that temporarily refuse all writes.
 var findDestinationDown = findFailingDestinations(egress.Retrying, "%s is unreachable or failing: %s",
-	"Check that the storage is running and that the nodes can reach it. Delivery resumes automatically.")
+	func(string) string {
+		return "Check that the storage is running and that the nodes can reach it. Delivery resumes automatically."
+	})
 
 // findDestinationBlocked finds destinations that refuse all writes until an operator changes something.
-var findDestinationBlocked = findFailingDestinations(egress.Blocked, "%s refuses all writes: %s",
-	"Fix the cause that the response shows. Under remote_write, check the credentials (401, 403), url (404) or "+
-		"protobuf_message (415). Otherwise check the storage's quotas and limits. Delivery resumes automatically.")
+var findDestinationBlocked = findFailingDestinations(egress.Blocked, "%s refuses all writes: %s", adviseOnRefusal)
+
+func adviseOnRefusal(err string) string {
+	action := map[string]string{
+		"401": "Correct the destination's credentials under remote_write.",
+		"403": "Check the destination's credentials under remote_write, and their permissions and quota at the storage.",
+		"404": "Correct the destination's url under remote_write.",
+		"415": "Check the destination's protobuf_message and compression under remote_write.",
+	}[egress.RefusalStatus(err)]
+	const otherwise = "Fix the cause that the response shows. Check the destination's url and credentials, and the storage's limits."
+	return cmp.Or(action, otherwise) + " Delivery resumes automatically."
+}
 
 // backlogText describes the size of a destination's backlog, and when the log will be full. The limit and the forecast
 // are the nearest of the destination's own limit and the nodes' disks. If known, it adds how long sending the backlog

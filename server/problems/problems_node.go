@@ -402,16 +402,20 @@ func (l *Observation) listForecasts() (sentences []string, action string) {
 	return sentences, action
 }
 
-// describeRejection returns the problem for a run of rejected writes. It claims a loss only if the sender does not retry.
+// describeRejection returns the problem for a run of rejected writes. It claims a loss only if the sender does not
+// retry, and more than one request was rejected.
 func (l *Observation) describeRejection(r *listener.Rejection, action string) api.Problem {
 	subject := fmt.Sprintf("%d of %s", r.Status, l.Self)
-	consequence := "Prometheus does not send rejected samples again."
+	consequence, reason := "Prometheus does not send rejected samples again.", ""
 	if r.IsRetried {
 		subject += ", retried"
 		consequence = "This sender keeps its samples, and retries them."
+	} else if r.Requests == 1 { // a sender whose login is still wrong soon causes a second rejection
+		consequence = "Its samples may be missing, unless they were sent again or a standby had them."
+		reason = api.ReasonSingleRequest
 	}
 	return api.Problem{
-		Subject: subject, Since: r.Since, Action: action, Retried: r.IsRetried,
+		Subject: subject, Since: r.Since, Action: action, Retried: r.IsRetried, Reason: reason,
 		Text: fmt.Sprintf("%s responds with %d to writes from %s: %s", l.Self, r.Status, rejectedSender(r), r.Reason),
 		Detail: fmt.Sprintf("%s got this status, the last one %s ago. %s",
 			humanize.Count(r.Requests, "request"), humanize.Duration(max(l.Now.Sub(r.Last), time.Second)), consequence),
