@@ -3,6 +3,7 @@ package status
 import (
 	"context"
 	"fmt"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -85,7 +86,7 @@ func (f *Finder) Update() {
 	l := f.observeThisNode(now)
 	own := l.FindOwn()
 	f.reporter.own.Store(problems.NodeReport{
-		Problems: own, Hashes: f.reporter.hashesOf(l.Config).byKey, Logins: f.web.LoginHashes(),
+		Problems: own, Hashes: f.reporter.hashesOf(l.Config).byKey, Logins: f.loginHashes(l.Config),
 		FullIn: api.FiniteOrNil(l.Disk.TimeToFull),
 	})
 	destinations := f.deps.State.Destinations()
@@ -117,9 +118,20 @@ func (f *Finder) Update() {
 		if list == nil {
 			list = slices.DeleteFunc(slices.Clone(p.Shown()), problems.IsNoMajority)
 		}
-		p.Update(list, now, true)
+		p.Update(f.reporter.withoutOwnAbsence(list), now, true)
 	}
 	p.LogChanges(f.deps.Logger, now, f.isHealthy, logs)
+}
+
+// loginHashes returns the logins that are compared with those of the other nodes. A witness without a web configuration
+// file has none to compare if it listens on loopback, where the senders cannot reach it.
+func (f *Finder) loginHashes(c *config.Config) map[string]string {
+	host, _, _ := net.SplitHostPort(c.Web.ListenAddress)
+	isLoopback := host == "localhost" || net.ParseIP(host).IsLoopback()
+	if c.Node.Witness && c.Web.ConfigFile == "" && isLoopback {
+		return nil
+	}
+	return f.web.LoginHashes()
 }
 
 // recordFeatureLevel logs an increase of the feature level, which cannot be undone. The initial level of a new cluster

@@ -135,7 +135,26 @@ func (r *Reporter) Status(ctx context.Context) api.Document {
 		own.OutageCoveredSeconds, own.OutageLimit = full.OutageCoveredSeconds, full.OutageLimit
 	}
 	remote.Node, remote.Storage = document.Node, document.Storage
+	remote.Problems = r.withoutOwnAbsence(remote.Problems)
+	isSelf := func(m api.MemberStatus) bool { return m.UUID == document.Node.UUID }
+	listed, own := slices.IndexFunc(remote.Cluster.Nodes, isSelf), slices.IndexFunc(document.Cluster.Nodes, isSelf)
+	if r.hasJustStarted() && listed >= 0 && own >= 0 && !remote.Cluster.Nodes[listed].Reachable {
+		remote.Cluster.Nodes[listed] = document.Cluster.Nodes[own]
+	}
 	return remote
+}
+
+// noticedWithin is how long the leader's view may take to show that a node has started. If it still has the node as
+// down after that, the leader really cannot reach it.
+const noticedWithin = 15 * time.Second
+
+func (r *Reporter) hasJustStarted() bool { return r.deps.Now().Sub(r.started).Abs() < noticedWithin }
+
+// withoutOwnAbsence returns the leader's problems, without an outdated one that says that this node is down.
+func (r *Reporter) withoutOwnAbsence(list []api.Problem) []api.Problem {
+	return slices.DeleteFunc(slices.Clone(list), func(p api.Problem) bool {
+		return p.Kind == "node_down" && p.Subject == r.deps.Identity().Name && p.Effect == "" && r.hasJustStarted()
+	})
 }
 
 // ServeLocal responds to another node with the document as this node knows it.
