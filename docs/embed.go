@@ -1,9 +1,9 @@
-// Package docs has the part of the manual that a node serves. It is not for other programs.
+// Package docs has the manual that a node serves. It is not for other programs.
 package docs
 
-import _ "embed"
+import "embed"
 
-// Runbook is runbook.md. A remote site may have no way out to read it elsewhere.
+// Manual has the pages, and the alerting rules to which they link. They are often needed while a site's link is down.
 //
-//go:embed runbook.md
-var Runbook string
+//go:embed *.md */*.md alerts.yml
+var Manual embed.FS

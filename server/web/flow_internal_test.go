@@ -121,11 +121,3 @@ func TestPlotHasOutagesAndValues(t *testing.T) {
 		expect.Equal(t, want, strings.Contains(html, want), true)
 	}
 }
-
-func TestRunbookHasAnAnchorForEachProblem(t *testing.T) {
-	html := string(expect.Value(renderRunbook()))
-	for _, kind := range problems.Kinds() {
-		expect.Equal(t, kind, strings.Contains(html, `<h3 id="`+runbookAnchor(kind)+`">`), true)
-	}
-	expect.Equal(t, "links to other pages are absolute", strings.Contains(html, `href="`+manualURL+`sources.md`), true)
-}

@@ -120,7 +120,13 @@ func (h *webHandler) routes() http.Handler {
 	} {
 		mux.Handle(pattern, listener.LimitRequests(readersMax, readersPerClientMax, listener.BuildOneAtATime(handler)))
 	}
-	mux.Handle("GET /runbook", compress(http.HandlerFunc(serveRunbook)))
+	manual := listener.LimitRequests(readersMax, readersPerClientMax, compress(http.HandlerFunc(serveManual)))
+	mux.Handle("GET /runbook", manual)
+	mux.Handle("GET /docs/{file...}", manual)
+	mux.HandleFunc("GET /docs", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Location", "docs/") // the redirect of ServeMux would lose the route prefix
+		w.WriteHeader(http.StatusFound)
+	})
 	mux.HandleFunc("POST /insert/", adviseOnVminsertPath)
 	mux.HandleFunc("GET /-/healthy", func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = fmt.Fprintln(w, "highlander is healthy.")
