@@ -2,10 +2,7 @@ package api
 
 import (
 	"cmp"
-	"fmt"
 	"time"
-
-	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 // The states of a path.
@@ -87,24 +84,4 @@ type OwnTarget struct {
 	Job       string `json:"job"`
 	OfCurrent string `json:"of_current"` // its instance
 	OfStandby string `json:"of_standby"`
-}
-
-// SumThroughput adds up the throughput of groups for display. It counts pending samples, which are still in the standby
-// buffer, as incoming, because nearly all of them will turn out to duplicate the current source's. Without them, a new
-// pair would appear to save nothing.
-func SumThroughput(groups ...GroupStatus) (sum Throughput) {
-	for i := range groups {
-		sum.In += groups[i].Throughput.In + groups[i].StandbySamples.Pending
-		sum.Out += groups[i].Throughput.Out
-	}
-	return sum
-}
-
-// Saved returns the share of the samples that did not have to be sent to the destinations, such as "49 %".
-func (t Throughput) Saved() string {
-	return fmt.Sprintf("%.0f %%", 100*float64(t.In-t.Out)/float64(max(1, t.In)))
-}
-
-func (t Throughput) String() string {
-	return fmt.Sprintf("%s came in, %s were kept for delivery: %s saved", humanize.Count(t.In, "sample"), humanize.Number(t.Out), t.Saved())
 }

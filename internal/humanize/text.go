@@ -35,8 +35,8 @@ func Duration(d time.Duration) string {
 // Seconds writes a number of seconds in the largest unit that is precise enough: 12s, 5m, 3h. The number may be too
 // large for a time.Duration.
 func Seconds(seconds float64) string {
-	if seconds > (100 * 365 * 24 * time.Hour).Seconds() {
-		return "more than 100 years"
+	if seconds > (365 * 24 * time.Hour).Seconds() {
+		return "more than a year"
 	}
 	return Duration(time.Duration(seconds * float64(time.Second)))
 }

@@ -86,7 +86,6 @@ type flow struct {
 	Groups, Nodes []flowPart
 	In            flowPart
 	Out           []flowExit
-	Saving        string // empty if no standby has sent anything
 }
 
 // flowPart is a box or an arrow.
@@ -100,14 +99,11 @@ type flowExit struct {
 func rateText(perSecond float64) string { return humanize.Rate(perSecond) + " samples/s" }
 
 // newFlow builds the flow diagram: groups, the arrow of incoming samples, nodes, and destinations. rows are all groups,
-// the most urgent first. Once a standby has sent samples, Saving compares what the sources sent with what is stored.
+// the most urgent first.
 func (d *pageData) newFlow(rows []groupRow) flow {
 	f, accepted := flow{Groups: d.flowGroups(rows), Nodes: d.flowNodes(), Out: d.flowExits()}, 0.0
 	for _, row := range rows {
-		accepted += row.AcceptedPerSecond
-		if row.StandbySamples.Sent > 0 && f.Saving == "" {
-			f.Saving = api.SumThroughput(d.Groups...).String()
-		}
+		accepted += row.Rate
 	}
 	switch {
 	case slices.ContainsFunc(d.Problems, func(p api.Problem) bool { return p.Effect == api.WritesRejected }):

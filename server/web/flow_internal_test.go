@@ -121,3 +121,23 @@ func TestPlotHasOutagesAndValues(t *testing.T) {
 		expect.Equal(t, want, strings.Contains(html, want), true)
 	}
 }
+
+func TestNothingArrivesFromAGroupWhoseSourcesHaveStopped(t *testing.T) {
+	document := healthyDocument(2)
+	arriving := func() string { return newPageData(document, problems.Past{}, time.Now(), "", false).Flow.In.Note }
+	expect.Equal(t, "both groups send", arriving(), "20 samples/s")
+	document.Groups[0].Sources[0].LastRequestAt = time.Now().Add(-api.SilentAfter)
+	expect.Equal(t, "one has stopped", arriving(), "10 samples/s")
+	document.Groups[1].Sources = nil
+	expect.Equal(t, "the other has no named source", arriving(), "10 samples/s")
+}
+
+func TestStandbyShowsItsRequestsAndNoSaving(t *testing.T) {
+	document := healthyDocument(1)
+	g := &document.Groups[0]
+	g.Sources[0].Received, g.Sources[1].StandbyRequests, g.StandbySamples.Sent = 12000, 340, 100
+	html := renderPage(t, document, false)
+	for text, want := range map[string]bool{">12,000 samples<": true, ">340 requests as a standby<": true, ">0 samples<": false, "% saved": false} {
+		expect.Equal(t, text, strings.Contains(html, text), want)
+	}
+}

@@ -172,9 +172,10 @@ type groupRow struct {
 	// CurrentIsSilent is true if the current source sends nothing. The source's state is still "current" in that case.
 	CurrentIsSilent bool
 	Timeline        template.HTML
-	Last            string // the last switchover, in words
-	Delay           string // silent, lagging or empty
-	urgency         int    // orders the groups: the higher, the further up
+	Last            string  // the last switchover, in words
+	Delay           string  // silent, lagging or empty
+	Rate            float64 // accepted samples per second; zero while all sources are silent
+	urgency         int     // orders the groups: the higher, the further up
 }
 
 // Changes lists the group's last switchovers, the newest first. The choice of the group's first source, whose From is
@@ -192,6 +193,10 @@ func (r groupRow) Changes() (list []problems.Event) {
 // colours the row, but does not move it up. span is how far back its timeline goes.
 func newGroupRow(g *api.GroupStatus, document *api.Document, now time.Time, span time.Duration) groupRow {
 	row := groupRow{GroupStatus: g, Timeline: plotSources(g, now, span), Last: lastSwitchover(g), Delay: g.DelayText(now)}
+	// AcceptedPerSecond covers five minutes, so it falls only slowly after the last source has stopped.
+	if len(g.Sources) == 0 || len(g.SendingSources(now)) > 0 {
+		row.Rate = g.AcceptedPerSecond
+	}
 	for i := range document.Problems {
 		if p := &document.Problems[i]; row.Severity != api.Critical && isAboutGroup(p, g) {
 			row.Severity = p.Severity

@@ -133,5 +133,10 @@ function clearSearch() {
 // A tab in the background goes on too, because its title is read. Browsers slow its timers down, or freeze it.
 setInterval(refresh, interval);
 document.addEventListener("visibilitychange", () => document.hidden || refresh());
+// After Back, a browser restores the field as it was left: with the search that led to the next page.
+addEventListener("pageshow", (event) => {
+  const input = document.querySelector("input");
+  if (input && event.persisted) input.value = new URL(location).searchParams.get("search") ?? "";
+});
 document.addEventListener("keydown", (event) => event.key === "Escape" && !event.isComposing && clearSearch());
 document.addEventListener("input", (event) => event.target.value === "" && !event.isComposing && clearSearch());

@@ -177,3 +177,41 @@ func TestSiteThatHasJustStoppedIsShownFirst(t *testing.T) {
 	requireText(t, browser.Evaluate(`document.querySelector(".sites tr[data-key]").innerText`), "shop-14", "overdue")
 	requireText(t, centre.Must("status"), "VERSION shop-14 overdue")
 }
+
+func TestSearchFieldMatchesItsResultsAfterBack(t *testing.T) {
+	browser, centre := harness.StartBrowser(t), startCentre(t, 15)
+	browser.Open(centre.URL("/?search=shop-0"))
+	browser.Evaluate(`document.querySelector("input").select()`)
+	browser.Click("input")
+	browser.Press("shop-13" + harness.KeyEnter)
+	browser.WaitFor(`"." + `+siteNames, ".shop-13.")
+	browser.Evaluate("history.back()")
+	browser.WaitFor(siteNames, "shop-00,shop-01")
+	browser.WaitFor(`document.querySelector("input").value + "."`, "shop-0.")
+}
+
+func TestScrolledPageSaysThatItsNodeIsDead(t *testing.T) {
+	browser, centre := harness.StartBrowser(t), startCentre(t, 15)
+	browser.Open(centre.URL("/"))
+	browser.Evaluate("scrollTo(0, 800)")
+	centre.Kill()
+	browser.WaitFor(headline, "No status since")
+	const isVisible = `(h1 => (box => document.elementFromPoint(box.x + 5, box.y + 5) === h1)(h1.getBoundingClientRect()))`
+	expect.Equal(t, "the headline is in view", browser.Evaluate(`scrollY > 500 && `+isVisible+`(document.querySelector("h1"))`), "true")
+}
+
+func TestLongNamesAreReadableAtEveryWidth(t *testing.T) {
+	t.Parallel()
+	nowhere := "http://" + harness.Address(harness.FreePort())
+	n := harness.NewNode(t, "highlander-2.rack-17.frankfurt.example.internal",
+		harness.DestinationAt("head-office-mimir", nowhere+"/a"), harness.DestinationAt("archive", nowhere+"/b"))
+	writeAsSite(t, n.Start().WaitReady(), "production-east", "site", time.Now())
+	browser := harness.StartBrowser(t)
+	browser.Open(n.URL("/"))
+	const cut = `[...document.querySelectorAll(".part, .part b, [data-key=nodes] .card")]` +
+		`.filter(e => e.scrollWidth > e.clientWidth || e.clientWidth < 40).map(e => e.innerText).join()`
+	for _, width := range []int{320, 641, 800, 1000, 1400} {
+		browser.Resize(width, 900)
+		expect.Equal(t, fmt.Sprint("what is cut at ", width), browser.Evaluate(cut), "")
+	}
+}
