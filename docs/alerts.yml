@@ -4,18 +4,22 @@
 #
 # critical: writes are rejected, or data is lost or soon will be. Everything else can wait until morning. Nothing fires for what
 # an operator did on purpose: skip, purge, pause, holding the feature level, or taking a destination out of the
-# configuration, unless its backlog keeps filling the disk.
+# configuration, unless its backlog keeps filling the disk. Short outages of a link or a storage fire nothing either.
 groups:
   - name: highlander
     rules:
       # highlander detects these problems itself, and every node shows the same ones. There is one alert for each kind.
       - alert: HighlanderCriticalProblem
         # A problem that comes and goes would restart `for` each time. It counts if it is there for a third of the time.
+        # The last part fires before a backlog is too old: when less than an hour, and less than half of its time, is left.
         expr: |
           max by (cluster, namespace, job, kind, severity) (
             highlander_problem{severity="critical"} > 0
             or avg_over_time(highlander_problem{severity="critical"}[15m]) > 1 / 3
               and changes(highlander_problem{severity="critical"}[15m]) >= 5
+            or label_replace(label_replace(
+              highlander_destination_time_to_too_old_seconds < 3600 < ignoring (limit) group_left () highlander_destination_lag_seconds,
+              "kind", "samples_too_old", "", ""), "severity", "critical", "", "")
           )
         for: 2m
         annotations: &problem
@@ -29,7 +33,7 @@ groups:
       - alert: HighlanderProblem
         # A destination that was taken out of the configuration counts only while a backlog grows and nothing is delivered.
         expr: |
-          max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="warning",kind!~"destination_behind|destination_unconfigured|group_gap|destination_gap|gap_given_up|site_silent|verify_findings|verify_overdue"}) > 0
+          max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="warning",kind!~"destination_blocked|destination_down|destination_behind|destination_unconfigured|group_gap|destination_gap|gap_given_up|site_silent|verify_findings|verify_overdue"}) > 0
           or (
             max by (cluster, namespace, job, kind, severity) (highlander_problem{severity="warning",kind="destination_unconfigured"}) > 0
             and on (cluster, namespace, job) (
@@ -39,12 +43,24 @@ groups:
           )
         for: 10m
         annotations: *problem
+      - alert: HighlanderProblem
+        # A refusal, such as a wrong password, does not end without an operator, so this kind fires sooner. The second part
+        # keeps the alert while the link is down.
+        expr: |
+          max by (cluster, namespace, job, kind, severity) (
+            highlander_problem{kind="destination_blocked"} > 0
+            or ALERTS{alertname="HighlanderProblem",alertstate="firing",kind="destination_blocked"}
+              and on (cluster, namespace, job) highlander_problem{kind="destination_down"} > 0
+          )
+        for: 1m
+        labels: {kind: destination_blocked}
+        annotations: *problem
       - alert: HighlanderProblemRecurs
         # A node or a source in a crash loop: the problem never lasts long enough for the alerts above, and is never gone
         # for ten minutes. A rolling restart is over before this fires.
         expr: |
           max by (cluster, namespace, job, kind) (
-            max_over_time(highlander_problem{kind!~"destination_behind|destination_unconfigured|group_gap|destination_gap|gap_given_up|site_silent|verify_findings|verify_overdue"}[10m])
+            max_over_time(highlander_problem{kind!~"destination_down|destination_behind|destination_unconfigured|group_gap|destination_gap|gap_given_up|site_silent|verify_findings|verify_overdue"}[10m])
           ) > 0
           unless on (cluster, namespace, job, kind)
             last_over_time(ALERTS{alertname=~"HighlanderProblem|HighlanderCriticalProblem",alertstate="firing"}[10m])
@@ -55,12 +71,18 @@ groups:
           description: "It may not be active when you look. Any node's status page and the leader's log show when it began and ended."
           runbook_url: 'https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#{{ reReplaceAll "_" "-" $labels.kind }}'
       - alert: HighlanderDestinationBehind
-        # Replaces the warning destination_behind, and fires for any cause: an outage, a link that comes and goes, or a slow
-        # storage. After a pause, the destination gets time to catch up.
+        # Replaces the kinds destination_down and destination_behind. 600 is the tolerated age of the backlog, in seconds.
+        # Once it fires, it lasts until the backlog has been younger for five minutes. A pause gets time to catch up, and a
+        # refusal has its own alert.
         expr: |
-          max by (cluster, namespace, job, destination) (max_over_time(highlander_destination_lag_seconds[5m])) > 300
-          unless on (cluster, namespace, job, destination) max_over_time(highlander_destination_paused[15m]) == 1
-        for: 10m
+          max by (cluster, namespace, job, destination) (
+            max_over_time(highlander_destination_lag_seconds[5m])
+              and on (cluster, namespace, job, destination) ALERTS{alertname="HighlanderDestinationBehind",alertstate="firing"}
+            or highlander_destination_lag_seconds
+          ) > 600
+          unless on (cluster, namespace, job, destination) max_over_time(highlander_destination_paused[25m]) == 1
+          unless on (cluster, namespace, job, destination) max_over_time(highlander_destination_blocked[3m]) == 1
+        for: 1m
         labels: {severity: warning}
         annotations:
           summary: "destination {{ $labels.destination }} was up to {{ $value | humanizeDuration }} behind in the last five minutes"
@@ -196,13 +218,14 @@ groups:
             remote_write is changed. `highlander status` and the responses in the sources' logs show the reason.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#writes-rejected
       - alert: HighlanderSamplesRejected
-        # The first rejection for a reason creates a series that starts above 0, which increase() misses. So a series also counts
-        # if it is new on a node that was already being scraped.
+        # A node's counters jump when it joins or restarts, so this takes the highest value of all nodes before the difference.
+        # The first rejection for a reason creates a series that starts above 0. So a series also counts if it is new on a node
+        # that was already being scraped.
         expr: |
-          max by (cluster, namespace, job, tenant, group, reason) (
-            increase(highlander_group_samples_rejected_total[15m]) > 0
-              or (highlander_group_samples_rejected_total unless highlander_group_samples_rejected_total offset 15m)
-                and ignoring (tenant, group, reason) highlander_raft_leader offset 15m
+          delta(max by (cluster, namespace, job, tenant, group, reason) (max_over_time(highlander_group_samples_rejected_total[5m]))[15m:1m]) > 0
+          or max by (cluster, namespace, job, tenant, group, reason) (
+            highlander_group_samples_rejected_total and ignoring (tenant, group, reason) highlander_raft_leader offset 15m
+            unless on (cluster, namespace, job, tenant, group, reason) max_over_time(highlander_group_samples_rejected_total[5m] offset 15m)
           )
         labels: {severity: warning}
         annotations:
@@ -212,13 +235,17 @@ groups:
             the target or the rule that produces the invalid series.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#samples-rejected
       - alert: HighlanderSamplesDropped
-        # As above. relabel, disabled, skipped and purged are intentional. out_of_order and duplicate are samples that a storage got
+        # As above, but a new series counts only at a destination that had its name before, because a renamed one keeps its
+        # counters. relabel, disabled, skipped and purged are intentional. out_of_order and duplicate are samples that a storage got
         # twice, as after a change of leader.
         expr: |
-          max by (cluster, namespace, job, destination, reason) (
-            increase(highlander_destination_samples_dropped_total{reason!~"relabel|disabled|skipped|purged|out_of_order|duplicate"}[15m]) > 0
-              or (highlander_destination_samples_dropped_total{reason!~"relabel|disabled|skipped|purged|out_of_order|duplicate"} unless highlander_destination_samples_dropped_total offset 15m)
-                and ignoring (destination, reason) highlander_raft_leader offset 15m
+          delta(max by (cluster, namespace, job, destination, reason) (
+            max_over_time(highlander_destination_samples_dropped_total{reason!~"relabel|disabled|skipped|purged|out_of_order|duplicate"}[5m])
+          )[15m:1m]) > 0
+          or max by (cluster, namespace, job, destination, reason) (
+            highlander_destination_samples_dropped_total{reason!~"relabel|disabled|skipped|purged|out_of_order|duplicate"}
+              and ignoring (reason) highlander_destination_samples_delivered_total offset 15m
+            unless on (cluster, namespace, job, destination, reason) max_over_time(highlander_destination_samples_dropped_total[5m] offset 15m)
           )
         labels: {severity: warning}
         annotations:
@@ -256,7 +283,7 @@ groups:
         # Three times the group's median rate, and 100 samples per second more. A source that catches up sends more too, but
         # then its newest sample advances faster than the clock.
         expr: |
-          max by (cluster, namespace, job, tenant, group) (rate(highlander_group_samples_accepted_total[10m]))
+          rate(max by (cluster, namespace, job, tenant, group) (highlander_group_samples_accepted_total)[10m:1m])
             > 100 + 3 * quantile_over_time(0.5,
               (max by (cluster, namespace, job, tenant, group) (rate(highlander_group_samples_accepted_total[10m])) > 0)[12h:10m]
             )

@@ -169,6 +169,7 @@ tests:
     input_series:
       - {series: 'up{job="highlander",instance="n1"}', values: '1x60'}
       - {series: 'highlander_raft_leader{job="highlander",instance="n1"}', values: '1x60'}
+      - {series: 'highlander_destination_samples_delivered_total{job="highlander",instance="n1",destination="lts"}', values: '0+100x60'}
       - {series: 'highlander_group_samples_rejected_total{job="highlander",instance="n1",tenant="",group="g",reason="invalid_utf8"}', values: '_x19 1x40'}
       - {series: 'highlander_destination_samples_dropped_total{job="highlander",instance="n1",destination="lts",reason="full"}', values: '_x19 550x40'}
     promql_expr_test:
@@ -553,3 +554,164 @@ tests:
                 Queries and rules at the storage do not see samples while they wait in highlander. `highlander status` shows whether
                 any still wait, why, and how long the disk will last. `highlander destination history` lists the outages.
               runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#destination-behind
+
+  - name: "the link is down for 15 s every nine minutes"
+    interval: 15s
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x600'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="destination_down",severity="warning"}', values: '1 0x34 1 0x34 1 0x34 1 0x34 1 0x34 1 0x34 1 0x34 1 0x34 1 0x34 1 0x34'}
+      - {series: 'highlander_destination_lag_seconds{job="highlander",instance="n1",destination="lts"}', values: '15 0x34 15 0x34 15 0x34 15 0x34 15 0x34 15 0x34 15 0x34 15 0x34 15 0x34 15 0x34'}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[89m]))
+        eval_time: 89m
+        exp_samples: []
+
+  - name: "one long outage is one alert"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x600'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="destination_down",severity="warning"}', values: '0 1x119 0x30'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="destination_behind",severity="warning"}', values: '0x120 1x3 0x26'}
+      - {series: 'highlander_destination_lag_seconds{job="highlander",instance="n1",destination="lts"}', values: '0+60x120 6000-1500x4 0x25'}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[10m]))
+        eval_time: 10m
+        exp_samples: []
+      - expr: count by (alertname, kind, severity) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="HighlanderDestinationBehind",severity="warning"}', value: 1}
+      - expr: count by (alertname, kind, severity) (ALERTS{alertstate="firing"})
+        eval_time: 124m
+        exp_samples:
+          - {labels: '{alertname="HighlanderDestinationBehind",severity="warning"}', value: 1}
+      - expr: count by (alertname, kind, severity) (ALERTS{alertstate="firing"})
+        eval_time: 131m
+        exp_samples: []
+      - expr: count(count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[150m])))
+        eval_time: 150m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - name: "the storage refuses the password from minute 10, and the link fails in minute 20"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x600'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="destination_blocked",severity="warning"}', values: '0x10 1x8 0 1x39 0x20'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="destination_down",severity="warning"}', values: '0x19 1 0x60'}
+      - {series: 'highlander_destination_blocked{job="highlander",instance="n1",destination="lts"}', values: '0x10 1x8 0 1x39 0x20'}
+      - {series: 'highlander_destination_lag_seconds{job="highlander",instance="n1",destination="lts"}', values: '0x10 60+60x49 0x20'}
+    promql_expr_test:
+      - expr: count by (alertname, kind, severity) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="HighlanderProblem",kind="destination_blocked",severity="warning"}', value: 1}
+      - expr: count by (alertname, kind, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HighlanderProblem",kind="destination_blocked",severity="warning"}', value: 1}
+      - expr: count by (alertname, kind, severity) (ALERTS{alertstate="firing"})
+        eval_time: 21m
+        exp_samples:
+          - {labels: '{alertname="HighlanderProblem",kind="destination_blocked",severity="warning"}', value: 1}
+      - expr: count by (alertname, kind, severity) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="HighlanderProblem",kind="destination_blocked",severity="warning"}', value: 1}
+      - expr: count by (alertname, kind, severity) (ALERTS{alertstate="firing"})
+        eval_time: 62m
+        exp_samples: []
+      - expr: count by (alertname, kind, severity) (ALERTS{alertstate="firing"})
+        eval_time: 66m
+        exp_samples: []
+      - expr: count by (alertname, kind, severity) (ALERTS{alertstate="firing"})
+        eval_time: 75m
+        exp_samples: []
+
+  - name: "a proxy refuses writes for a moment"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x600'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="destination_blocked",severity="warning"}', values: '0x10 1 0x50'}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[60m]))
+        eval_time: 60m
+        exp_samples: []
+
+  - name: "in an outage, the disk will be full, and later the backlog will be too old"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x600'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="destination_down",severity="warning"}', values: '1x240'}
+      - {series: 'highlander_destination_lag_seconds{job="highlander",instance="n1",destination="lts"}', values: '0+60x240'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="disk_short",severity="critical"}', values: '0x59 1x180'}
+      - {series: 'highlander_destination_time_to_too_old_seconds{job="highlander",instance="n1",destination="lts",limit="out_of_order_time_window"}', values: '14400-60x240'}
+    promql_expr_test:
+      - expr: count by (alertname, kind, severity) (ALERTS{alertstate="firing"})
+        eval_time: 55m
+        exp_samples:
+          - {labels: '{alertname="HighlanderDestinationBehind",severity="warning"}', value: 1}
+      - expr: count by (alertname, kind, severity) (ALERTS{alertstate="firing"})
+        eval_time: 63m
+        exp_samples:
+          - {labels: '{alertname="HighlanderDestinationBehind",severity="warning"}', value: 1}
+          - {labels: '{alertname="HighlanderCriticalProblem",kind="disk_short",severity="critical"}', value: 1}
+      - expr: count by (alertname, kind, severity) (ALERTS{alertstate="firing"})
+        eval_time: 180m
+        exp_samples:
+          - {labels: '{alertname="HighlanderDestinationBehind",severity="warning"}', value: 1}
+          - {labels: '{alertname="HighlanderCriticalProblem",kind="disk_short",severity="critical"}', value: 1}
+      - expr: count by (alertname, kind, severity) (ALERTS{alertstate="firing"})
+        eval_time: 184m
+        exp_samples:
+          - {labels: '{alertname="HighlanderDestinationBehind",severity="warning"}', value: 1}
+          - {labels: '{alertname="HighlanderCriticalProblem",kind="disk_short",severity="critical"}', value: 1}
+          - {labels: '{alertname="HighlanderCriticalProblem",kind="samples_too_old",severity="critical"}', value: 1}
+
+  - name: "a window of one hour is not at risk in an outage of 20 minutes"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x600'}
+      - {series: 'highlander_destination_lag_seconds{job="highlander",instance="n1",destination="lts"}', values: '0+60x20 0x20'}
+      - {series: 'highlander_destination_time_to_too_old_seconds{job="highlander",instance="n1",destination="lts",limit="out_of_order_time_window"}', values: '3600-60x20 3600x20'}
+    promql_expr_test:
+      - expr: count by (alertname, kind, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HighlanderDestinationBehind",severity="warning"}', value: 1}
+
+  - name: "a destination with earlier drops is renamed, and later drops samples again"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x600'}
+      - {series: 'highlander_raft_leader{job="highlander",instance="n1"}', values: '1x90'}
+      - {series: 'highlander_destination_samples_delivered_total{job="highlander",instance="n1",destination="old"}', values: '0+100x29 stale'}
+      - {series: 'highlander_destination_samples_dropped_total{job="highlander",instance="n1",destination="old",reason="full"}', values: '550x29 stale'}
+      - {series: 'highlander_destination_samples_delivered_total{job="highlander",instance="n1",destination="new"}', values: '_x30 3000+100x60'}
+      - {series: 'highlander_destination_samples_dropped_total{job="highlander",instance="n1",destination="new",reason="full"}', values: '_x30 550x29 600x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[59m]))
+        eval_time: 59m
+        exp_samples: []
+      - expr: count by (alertname, kind, severity) (ALERTS{alertstate="firing"})
+        eval_time: 61m
+        exp_samples:
+          - {labels: '{alertname="HighlanderSamplesDropped",severity="warning"}', value: 1}
+
+  - name: "the counters and the lag of a node jump when it joins, and when it restarts"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x600'}
+      - {series: 'highlander_raft_leader{job="highlander",instance="n1"}', values: '1x90'}
+      - {series: 'highlander_destination_samples_delivered_total{job="highlander",instance="n1",destination="lts"}', values: '9000+100x90'}
+      - {series: 'highlander_destination_samples_dropped_total{job="highlander",instance="n1",destination="lts",reason="full"}', values: '550x90'}
+      - {series: 'highlander_group_samples_rejected_total{job="highlander",instance="n1",tenant="",group="g",reason="invalid_utf8"}', values: '40x90'}
+      - {series: 'highlander_destination_lag_seconds{job="highlander",instance="n1",destination="lts"}', values: '0x90'}
+      - {series: 'highlander_raft_leader{job="highlander",instance="n4"}', values: '_x20 0x70'}
+      - {series: 'highlander_destination_samples_delivered_total{job="highlander",instance="n4",destination="lts"}', values: '_x20 10 11100+100x69'}
+      - {series: 'highlander_destination_samples_dropped_total{job="highlander",instance="n4",destination="lts",reason="full"}', values: '_x20 10 550x28 500 550x39'}
+      - {series: 'highlander_group_samples_rejected_total{job="highlander",instance="n4",tenant="",group="g",reason="invalid_utf8"}', values: '_x20 1 40x28 30 40x39'}
+      - {series: 'highlander_destination_lag_seconds{job="highlander",instance="n4",destination="lts"}', values: '_x20 9000 0x69'}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[90m]))
+        eval_time: 90m
+        exp_samples: []

@@ -1,4 +1,6 @@
 // docs/alerts.yml is the one place where the alerts are written.
 {
-  prometheusAlerts+:: std.parseYaml(importstr '../alerts.yml'),
+  prometheusAlerts+:: std.parseYaml(
+    std.strReplace(importstr '../alerts.yml', ') > 600\n', ') > %d\n' % $._config.destinationBehindSeconds)
+  ),
 }

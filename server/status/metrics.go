@@ -13,6 +13,7 @@ import (
 
 	"github.com/highlander-io/highlander/api"
 	"github.com/highlander-io/highlander/cluster"
+	"github.com/highlander-io/highlander/egress"
 	"github.com/highlander-io/highlander/fsm"
 	"github.com/highlander-io/highlander/server/listener"
 	"github.com/highlander-io/highlander/server/problems"
@@ -149,6 +150,7 @@ func (m scrape) sendDestination(d *api.DestinationStatus) {
 		"by the configured limit: sample_age_limit, or out_of_order_time_window if other senders write to the same tenant.", d.TooOldIn)
 	of.gauge("destination_paused", "Whether an operator has paused the destination.", oneIf(d.State == "paused"))
 	of.gauge("destination_dead_letter_samples", "Samples that the destination refused permanently and that are kept.", float64(d.Samples.DeadLetter))
+	of.gauge("destination_failing", "Whether the destination is down or blocked.", oneIf(egress.IsFailure(d.State)))
 	of.gauge("destination_blocked", "Whether the destination refuses all writes until an operator changes something.", oneIf(d.State == "blocked"))
 }
 

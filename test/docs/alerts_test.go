@@ -21,6 +21,7 @@ import (
 // alert is one alerting rule of docs/alerts.yml.
 type alert struct {
 	Alert, Expr string
+	Labels      struct{ Kind string }
 	Annotations struct {
 		Summary, Description string
 		Runbook              string `yaml:"runbook_url"`
@@ -145,7 +146,7 @@ func waitSeries(t *testing.T, server, query string, want int) {
 	})
 }
 
-// No alert fires while nothing is wrong. The page about metrics and the dashboard match what a cluster shows. So that the cluster has every
+// No alert fires while nothing is wrong. The page about metrics matches what a cluster shows. So that the cluster has every
 // metric, the test causes a switchover, a rejected series, refused series, an unexamined sample and samples that relabelling drops.
 // For the same reason, one node is a witness, and a site reports a problem.
 func TestPagesMatchARunningCluster(t *testing.T) {
@@ -169,7 +170,6 @@ func TestPagesMatchARunningCluster(t *testing.T) {
 	causeUnexaminedSample(t, r)
 	reportAsSite(t, r.Nodes[0])
 	t.Run("metrics", func(t *testing.T) { checkMetricsPage(t, r.Cluster) })
-	t.Run("dashboard", func(t *testing.T) { checkDashboardQueries(t, "http://"+p.Web) })
 }
 
 // causeUnexaminedSample makes the cluster count a standby's sample as unexamined. The switchover of a pinned group always

@@ -12,7 +12,6 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/highlander-io/highlander/test/expect"
-	"github.com/highlander-io/highlander/test/harness"
 )
 
 const dashboard = "docs/mixin/dashboards_out/highlander.json"
@@ -65,8 +64,8 @@ func TestMixinHasTheSameAlerts(t *testing.T) {
 
 // panel holds the fields of a dashboard panel that concern its queries.
 type panel struct {
-	Title, Type string
-	Targets     []struct {
+	Title, Type, Description string
+	Targets                  []struct {
 		Expr    string
 		Instant bool
 	}
@@ -84,27 +83,23 @@ func readPanels(t *testing.T) []panel {
 	return board.Panels
 }
 
-// checkDashboardQueries requires that Prometheus has an answer to every query of the dashboard. A query may have none if its panel explains
-// what that means.
-func checkDashboardQueries(t *testing.T, prometheus string) {
-	variables := strings.NewReplacer("$job", "highlander", "$cluster", "", "$namespace", "", "$__rate_interval", "10s")
-	queries, empty := 0, 0
-	for _, panel := range readPanels(t) {
-		for _, target := range panel.Targets {
-			query := variables.Replace(target.Expr)
-			queries++
-			mayBeEmpty := panel.FieldConfig.Defaults.NoValue != ""
-			expect.Eventually(t, panel.Title+": "+query, func() error {
-				series, err := harness.Query(prometheus, query)
-				if len(series) == 0 && mayBeEmpty {
-					empty++
-				}
-				return errors.Join(err, expect.ErrorUnless(len(series) > 0 || mayBeEmpty, "no answer"))
-			})
+// docs/metrics.md is compared with a running cluster, so this also covers the panels that stay empty without remote sites.
+func TestPanelsHaveDescriptionsAndQueryExistingMetrics(t *testing.T) {
+	page := readPage(t, "docs/metrics.md")
+	for _, p := range readPanels(t) {
+		expect.Equal(t, p.Title+" has a description", p.Description != "", p.Type != "row")
+		for _, target := range p.Targets {
+			for _, found := range selector.FindAllStringSubmatch(target.Expr, -1) {
+				name := strings.TrimSuffix(strings.TrimSuffix(found[1], "_bucket"), "_count")
+				expect.Equal(t, p.Title+": "+name+" exists", strings.Contains(page, "| `"+name+"` |"), true)
+			}
 		}
 	}
-	t.Logf("%d queries, %d of them without an answer, as their panels explain", queries, empty)
-	if queries < 25 {
-		t.Errorf("the dashboard has %d queries: are they found?", queries)
-	}
+}
+
+func TestMixinChangesTheToleratedAgeOfABacklog(t *testing.T) {
+	mixin := fmt.Sprintf("((import %q) + { _config+:: { destinationBehindSeconds: 4321 } })", repositoryPath("docs/mixin/mixin.libsonnet"))
+	changed := expect.Value(jsonnet.MakeVM().EvaluateAnonymousSnippet("test.jsonnet",
+		"std.join(' ', [r.alert for r in "+mixin+".prometheusAlerts.groups[0].rules if std.findSubstr('> 4321', r.expr) != []])"))
+	expect.Equal(t, "changed alerts", changed, "\"HighlanderDestinationBehind\"\n")
 }

@@ -218,7 +218,7 @@ func TestAlertsUnderAKnownLoad(t *testing.T) {
 			p.addWitness(setup.ours, 1, 30)
 			p.addWitness(setup.neighbour, 1, 60)
 			for _, a := range readAlerts(t) {
-				want, known := alertValues[a.Alert]
+				want, known := alertValues[strings.TrimSpace(a.Alert+" "+a.Labels.Kind)]
 				expect.Equal(t, a.Alert+" is in alertValues", known, true)
 				// An alert about one node has all labels of its target. The sum leaves those that every setup has.
 				query := fmt.Sprintf("sum without (pod, container, endpoint) (%s)", a.Expr)

@@ -99,4 +99,5 @@ monitoring:
   podMonitor: true
   endpoint: {}            # more keys of its endpoint, such as basicAuth, or tlsConfig for HTTPS
   alerts: true
+  destinationBehindSeconds: 600   # the age of a backlog at which HighlanderDestinationBehind fires
   dashboard: true         # a ConfigMap for Grafana's sidecar

@@ -2,6 +2,7 @@ package chart
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	monitoring "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
@@ -118,6 +119,17 @@ func TestAlertForAbsentPodsNamesTheRelease(t *testing.T) {
 	rule := rules[slices.IndexFunc(rules, func(r monitoring.Rule) bool { return r.Alert == "HighlanderAbsent" })]
 	expect.Equal(t, "expression", rule.Expr.String(), `absent(up{namespace="monitoring", pod=~"highlander-[0-9]+"})`)
 	expect.Equal(t, "labels", toJSON(rule.Labels), `{"job":"monitoring/highlander","severity":"critical"}`)
+}
+
+func TestToleratedAgeOfABacklogCanBeChanged(t *testing.T) {
+	rendered := render(t, "monitoring: {destinationBehindSeconds: 3600}", nil)
+	var changed []string
+	for _, rule := range decode[monitoring.PrometheusRule](t, rendered, "PrometheusRule highlander").Spec.Groups[0].Rules {
+		if strings.Contains(rule.Expr.String(), ") > 3600\n") {
+			changed = append(changed, rule.Alert)
+		}
+	}
+	expect.Equal(t, "changed alerts", strings.Join(changed, " "), "HighlanderDestinationBehind")
 }
 
 func TestAsSubchart(t *testing.T) {

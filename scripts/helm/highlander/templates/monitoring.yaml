@@ -18,7 +18,8 @@ spec:
     - {{ set $endpoint "relabelings" (prepend ($endpoint.relabelings | default list) $onAllShards) | toJson }}
 {{- end }}
 {{- if and $hasOperator .Values.monitoring.alerts }}
-{{- $alerts := .Files.Get "files/alerts.yml" | fromYaml }}
+{{- $behind := .Values.monitoring.destinationBehindSeconds | default 600 | int }}
+{{- $alerts := .Files.Get "files/alerts.yml" | replace ") > 600\n" (printf ") > %d\n" $behind) | fromYaml }}
 {{- /* The chart knows which targets there must be. So the alert fires if they never came, and ends with the release. */}}
 {{- $name := include "highlander.name" . }}
 {{- range $rule := (first $alerts.groups).rules }}
