@@ -32,7 +32,7 @@ func TestPageBehindReverseProxy(t *testing.T) {
 
 		_, page := n.get("/")
 		links := regexp.MustCompile(`<a [^>]*href="([^"]*)"`).FindAllStringSubmatch(page, -1)
-		expect.Equal(t, web+": links", len(links), 3)
+		expect.Equal(t, web+": links", len(links), 4)
 		for _, link := range links {
 			target := expect.Value(expect.Value(url.Parse(n.url + "/")).Parse(link[1]))
 			response := expect.Value(n.client.Get(target.String()))
