@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/test/history"
@@ -246,6 +247,9 @@ func (l *Storage) recordRequest(got Received) (reply *Reply) {
 	if l.refuse != nil {
 		reply = l.refuse(&got)
 	}
+	if reply == nil && !l.dialect.IsVictoria() && slices.ContainsFunc(got.Samples, isControlSample) {
+		reply = &Reply{Status: http.StatusBadRequest, Body: "too old sample"}
+	}
 	if reply == nil || reply.Commit {
 		l.Log.Receive(got.Samples)
 		l.taken += len(got.Samples)
@@ -253,6 +257,12 @@ func (l *Storage) recordRequest(got Received) (reply *Reply) {
 	l.answerLost = l.answerLost || reply != nil && reply.Drop
 	l.requests = append(l.requests, got)
 	return reply
+}
+
+// isControlSample recognizes the year-old sample with which highlander tests whether a storage validates timestamps.
+// Accepting it would make the old backlog of a release's directory a gap.
+func isControlSample(s history.Sample) bool {
+	return strings.Contains(s.Series, "highlander_doctor") && time.Since(time.UnixMilli(s.Time)) > 300*24*time.Hour
 }
 
 // writtenHeaders returns the counts with which a receiver of remote write 2.0 confirms points.

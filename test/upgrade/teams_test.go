@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"os"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/highlander-io/highlander/test/expect"
@@ -64,7 +65,8 @@ func (s TeamScenario) checkArrives(want TeamFixture) {
 		samples, isKnown := map[string][]history.Sample{}, map[string]map[history.Sample]bool{"rest": {}, "shop": {}}
 		for _, r := range s.Storage.Requests() {
 			for _, sample := range r.Samples {
-				if !isKnown[r.Tenant][sample] { // a test of repeats sends a sample again
+				// A test of repeats sends a sample again, and an old backlog is followed by a test sample.
+				if !isKnown[r.Tenant][sample] && !strings.Contains(sample.Series, "highlander_doctor") {
 					samples[r.Tenant], isKnown[r.Tenant][sample] = append(samples[r.Tenant], sample), true
 				}
 			}
