@@ -2,8 +2,12 @@ package egress
 
 import (
 	"context"
+	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/highlander-io/highlander/egress/client"
+	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 // NewURL is a destination whose backlog a reload sends to another URL.
@@ -20,8 +24,15 @@ type MovedSeries struct {
 	To          []string
 }
 
-// Preview returns what Reload would do to the backlogs.
-func (e *Egress) Preview(ctx context.Context, list []Destination) (newURLs []NewURL, moves []MovedSeries) {
+// Effects is what a reload does to the backlogs.
+type Effects struct {
+	NewURLs  []NewURL
+	Moved    []MovedSeries
+	Warnings []string
+}
+
+// Preview returns the effects that Reload would have.
+func (e *Egress) Preview(ctx context.Context, list []Destination) (effects Effects) {
 	next := map[string]*target{}
 	for _, d := range list {
 		next[d.Name] = newTarget(d)
@@ -37,19 +48,27 @@ func (e *Egress) Preview(ctx context.Context, list []Destination) (newURLs []New
 		if d == nil {
 			continue
 		}
-		formerURL := d.URL // of a destination that is renamed, or put back into the file
-		if t := running[d.Name]; t != nil {
-			formerURL = t.public
+		isNewURL := d.URL != to.public
+		if t := running[d.Name]; t != nil { // the leader may already have recorded a new URL, or exchanged two names
+			isRunning := slices.ContainsFunc(slices.Collect(maps.Values(running)), func(t *target) bool { return t.hasAccountOf(d) })
+			isNewURL = t.public != to.public && (isNewURL || !isRunning)
 		}
-		if to.public != formerURL {
-			newURLs = append(newURLs, NewURL{name, client.HideKeys(to.public), d.Backlog.Samples, !isLeading && d.URL != to.public})
+		if isNewURL {
+			awaitsLeader := !isLeading && d.URL != to.public
+			effects.NewURLs = append(effects.NewURLs, NewURL{name, client.HideKeys(to.public), d.Backlog.Samples, awaitsLeader})
 		}
 		if d.URL != to.public || e.options.LacksBacklog {
 			continue
 		}
 		if takers := e.findTakers(ctx, movedBacklog{name, d, to.WriteRelabelConfigs, history.Find(name)}); len(takers) > 0 {
-			moves = append(moves, MovedSeries{name, takers})
+			effects.Moved = append(effects.Moved, MovedSeries{name, takers})
 		}
 	}
-	return newURLs, moves
+	for _, freed := range u.freeNames {
+		if d, _ := e.options.State.Destination(freed.FormerName); d.Backlog.Samples > 0 && slices.Contains(u.Unconfigured, freed.Name) {
+			effects.Warnings = append(effects.Warnings, fmt.Sprintf("%s now has the settings of another destination, so its %s stay undelivered, as %s",
+				humanize.Name(d.Name), humanize.Count(d.Backlog.Samples, "waiting sample"), humanize.Name(freed.Name)))
+		}
+	}
+	return effects
 }

@@ -109,6 +109,21 @@ func TestTeamThatStaysAtTheFormerHostDoesNotReachTheNewOne(t *testing.T) {
 	})
 }
 
+func TestPreviewOfNamesThatGoToOtherStorages(t *testing.T) {
+	run(t, "", func(t *testing.T) {
+		before := routes{{name: "x", teams: allTeams}, {name: "y", teams: allTeams, host: 1}}
+		exchanged := routes{{name: "y", teams: allTeams}, {name: "x", teams: allTeams, host: 1}}.destinations("")
+		r := newRouter(t, before.destinations(""))
+		follower := r.egress(before.destinations("")...)
+		r.send()
+		expect.Equal(t, "the leader", fmt.Sprint(r.e.Preview(t.Context(), exchanged)), "{[] [] []}")
+		expect.Equal(t, "x takes the place of y", fmt.Sprint(r.e.Preview(t.Context(), exchanged[1:]).Warnings),
+			"[x now has the settings of another destination, so its 4 waiting samples stay undelivered, as x-former]")
+		expect.NoError(t, r.reload(exchanged))
+		expect.Equal(t, "a follower", fmt.Sprint(follower.Preview(t.Context(), exchanged)), "{[] [] []}")
+	})
+}
+
 func TestMetricThatBecomesImportantIsSentOnce(t *testing.T) {
 	run(t, "", func(t *testing.T) {
 		file := func(important uint) []egress.Destination {

@@ -88,12 +88,11 @@ func (r *reloader) serveReload(w http.ResponseWriter, _ *http.Request) {
 	})
 }
 
-func (r *reloader) previewBacklogs(destinations []egress.Destination) (effects api.BacklogEffects) {
-	newURLs, moves := r.egress.Preview(context.Background(), destinations)
-	for _, change := range newURLs {
+func describeEffects(found egress.Effects) (effects api.BacklogEffects) {
+	for _, change := range found.NewURLs {
 		effects.NewURLs = append(effects.NewURLs, api.NewURL(change))
 	}
-	for _, move := range moves {
+	for _, move := range found.Moved {
 		effects.Moved = append(effects.Moved, api.MovedSeries(move))
 	}
 	return effects
@@ -128,11 +127,14 @@ func (r *reloader) reload() error {
 		return err
 	}
 	destinations := EgressDestinations(&next)
-	effects := r.previewBacklogs(destinations) // before they start to drain
+	effects := r.egress.Preview(context.Background(), destinations) // before the backlogs start to drain
 	if err := r.egress.Reload(destinations); err != nil {
 		return err
 	}
-	r.effects.Store(effects)
+	r.effects.Store(describeEffects(effects))
+	for _, text := range effects.Warnings {
+		warnings = append(warnings, config.Warning{Text: text})
+	}
 	running := applicableConfig(r.config.Load(), next)
 	running.Storage.MaxBytes = limit
 	r.ingest.Reload(ingestOptions(&running))

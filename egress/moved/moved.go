@@ -98,13 +98,15 @@ func (h History) Find(destination string) (spans Spans) {
 	return spans
 }
 
-// findTakers omits the destinations whose rules show that no series can have moved to them. An edit of a rule that all
-// teams share moves nothing, and a large backlog could not be searched to show that.
+// findTakers omits the destinations whose rules show that no series can have moved to them. Neither an edit of a rule that
+// all teams share moves anything, nor edits of two teams' own rules. A large backlog could not be searched to show that.
 func (s *Span) findTakers(present *Rules, others map[string]*change) {
 	for _, name := range slices.Sorted(maps.Keys(others)) {
 		t := others[name]
-		isForgotten := name == ""
-		if !isForgotten && present.mayDrop(s.Then, s.remaining, t.present) && t.before.mayDrop(s.Then, t.present) {
+		if isForgotten := name == ""; isForgotten || s.Then.excludes(t.present) || t.present.excludes(s.Then) {
+			continue
+		}
+		if present.mayDrop(s.Then, s.remaining, t.present) && t.before.mayDrop(s.Then, t.present) {
 			s.takers = append(s.takers, t)
 		}
 	}

@@ -99,21 +99,30 @@ func TestWhichBatchesOfAMovedSeriesAreSent(t *testing.T) {
 
 // A large backlog is not searched to its end, so whatever may have moved counts as moved there.
 func TestWhichEditsMayMoveSeries(t *testing.T) {
+	both := func(rules string) file { // each destination has a filter of its own that is no plain list
+		return file{"x": strings.ReplaceAll("keep team OWN.*"+rules, "OWN", "x"), "y": strings.ReplaceAll("keep team OWN.*"+rules, "OWN", "y")}
+	}
+	const shop, search, rest, noisy = "keep team shop", "keep team search|web", "drop team shop|search|web", "; drop job noisy"
 	for name, c := range map[string]struct {
-		before, after string // shared by both teams
+		before, after file
 		mayMove       bool
 	}{
-		"a further filter":          {"", "; drop job orders", false},
-		"a longer list to drop":     {"; drop job a", "; drop job a|b", false},
-		"another list to keep":      {"; keep job a|b", "; keep job b|c", false},
-		"after labels have changed": {"; labeldrop - pod; drop job a", "; labeldrop - pod; drop job a|b", false},
-		"after other labels have":   {"; labeldrop - TEAM; drop job a", "; labeldrop - TEAM; drop job a|b", true},
-		"lists of their own":        {"; keep job TEAM1", "; keep job TEAM2", true},
+		"a further filter":          {both(""), both(noisy), false},
+		"a longer list to drop":     {both("; drop job a"), both("; drop job a|b"), false},
+		"another list to keep":      {both("; keep job a|b"), both("; keep job b|c"), false},
+		"after labels have changed": {both("; labeldrop - pod; drop job a"), both("; labeldrop - pod; drop job a|b"), false},
+		"after other labels have":   {both("; labeldrop - OWN; drop job a"), both("; labeldrop - OWN; drop job a|b"), true},
+		"lists of their own":        {both("; keep job OWN1.*"), both("; keep job OWN2.*"), true},
+
+		"another team is added":     {file{"x": shop}, file{"x": shop + noisy, "y": search}, false},
+		"another team keeps more":   {file{"x": shop, "y": search + noisy}, file{"x": shop + noisy, "y": search}, false},
+		"the rest keeps more":       {file{"x": shop, "y": rest + noisy}, file{"x": shop + noisy, "y": rest}, false},
+		"the rest drops more":       {file{"x": rest, "y": search + noisy}, file{"x": rest + noisy, "y": search}, false},
+		"the teams overlap":         {file{"x": shop}, file{"x": shop + noisy, "y": search + "|shop"}, true},
+		"a pattern may overlap":     {file{"x": "keep team s.op"}, file{"x": "keep team s.op" + noisy, "y": "keep team sh.p"}, true},
+		"the team is another label": {file{"x": shop}, file{"x": shop + noisy, "y": "keep owner search"}, true},
 	} {
-		fileWith := func(shared string) file {
-			return file{"x": strings.ReplaceAll("keep team TEAM"+shared, "TEAM", "x"), "y": strings.ReplaceAll("keep team TEAM"+shared, "TEAM", "y")}
-		}
-		spans := moved.Read(changesOf([]file{fileWith(c.before), fileWith(c.after)})).Find("x")
+		spans := moved.Read(changesOf([]file{c.before, c.after})).Find("x")
 		expect.Equal(t, name, len(spans.MovedAfter(0)) > 0, c.mayMove)
 	}
 }

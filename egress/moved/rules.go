@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -80,4 +81,30 @@ func (r *Rules) mayDrop(others ...*Rules) bool {
 	return r == nil || slices.ContainsFunc(r.filters, func(f filter) bool {
 		return !slices.ContainsFunc(others, func(o *Rules) bool { return o != nil && slices.Contains(o.filters, f) })
 	})
+}
+
+// excludes reports whether r certainly drops every series that other keeps. It recognizes a rule that keeps a list of
+// plain values, such as a team's, all of which r drops. Rules that are nil are unknown.
+func (r *Rules) excludes(other *Rules) bool {
+	return r != nil && other != nil && slices.ContainsFunc(other.filters, func(list filter) bool {
+		if list.rule.Action != relabel.Keep {
+			return false
+		}
+		for value := range strings.SplitSeq(list.rule.Regex.String(), "|") {
+			drops := func(f filter) bool { return f.readsAs(list) && f.drops(value) }
+			if regexp.QuoteMeta(value) != value || !slices.ContainsFunc(r.filters, drops) {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// readsAs reports whether two filters match their regexes against the same text.
+func (f filter) readsAs(other filter) bool {
+	return f.after == other.after && slices.Equal(f.rule.SourceLabels, other.rule.SourceLabels) && f.rule.Separator == other.rule.Separator
+}
+
+func (f filter) drops(value string) bool {
+	return f.rule.Action == relabel.Keep && !f.rule.Regex.MatchString(value) || f.rule.Action == relabel.Drop && f.rule.Regex.MatchString(value)
 }
