@@ -155,7 +155,7 @@ func TestWrongBaseOrSecureChangesNothing(t *testing.T) {
 	write(t, "bad.yml", "\nstorage: {when_full: maybe}")
 	write(t, "lost.yml", "remote_write: [{url: 'http://lts/w', bearer_token_file: lost.token}]")
 	write(t, "own-web.yml", "web: {config_file: web.yml}")
-	write(t, "web.yml", "")
+	write(t, "web.yml", "{}")
 	for _, path := range []string{"bad.yml", "lost.yml", "own-web.yml", "web.yml"} {
 		expect.NoError(t, os.Chmod(path, 0o600))
 	}

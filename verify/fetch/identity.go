@@ -58,5 +58,6 @@ func isAlwaysSame(ctx context.Context, identify func(context.Context) (string, e
 		asking.Go(func() { identities[i], errs[i] = identify(ctx) })
 	}
 	asking.Wait()
-	return len(slices.Compact(identities)) == 1, cmp.Or(errs...)
+	identities = slices.DeleteFunc(identities, func(id string) bool { return id == "" }) // a proxy has denied the call
+	return len(slices.Compact(identities)) <= 1, cmp.Or(errs...)
 }

@@ -3,9 +3,15 @@ package fetch_test
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
+
+	"github.com/golang/snappy"
+	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/highlander-io/highlander/test/expect"
 	"github.com/highlander-io/highlander/verify/fetch"
@@ -48,4 +54,36 @@ func TestURLOfSeveralServersIsRefused(t *testing.T) {
 			expect.Equal(t, what+" is read", err == nil, !tt.isRefused)
 		}
 	}
+}
+
+func TestServerBehindAProxyThatDeniesSomeRequestsIsOneServer(t *testing.T) {
+	var requests atomic.Int64
+	_, err := fetch.OpenServer(t.Context(), serve(t, func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path != "/api/v1/status/runtimeinfo":
+			fmt.Fprint(w, emptyConfig)
+		case requests.Add(1)%4 == 0:
+			w.WriteHeader(http.StatusForbidden)
+		default:
+			fmt.Fprint(w, `{"status":"success","data":{"startTime":"08:00"}}`)
+		}
+	}))
+	expect.NoError(t, err)
+}
+
+// A server passes a read of older times on to its remote_read storage, which may hang.
+func TestCheckOfAServerReadsOnlyThePresent(t *testing.T) {
+	var from atomic.Int64
+	server := expect.Value(fetch.OpenServer(t.Context(), serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/api/v1/read" {
+			fmt.Fprint(w, emptyConfig)
+			return
+		}
+		var read prompb.ReadRequest
+		expect.NoError(t, read.Unmarshal(expect.Value(snappy.Decode(nil, expect.Value(io.ReadAll(r.Body))))))
+		from.Store(read.Queries[0].StartTimestampMs)
+		w.WriteHeader(http.StatusForbidden)
+	})))
+	expect.Error(t, server.CheckRead(t.Context()), nil, "403")
+	expect.Equal(t, "it is recent", time.Since(time.UnixMilli(from.Load())) < time.Hour, true)
 }

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/model/histogram"
@@ -80,7 +81,8 @@ func (s *Server) Read(ctx context.Context, r Read) ([]compare.Series, error) {
 // CheckRead returns an error if the server's samples cannot be read, as from an agent or through a proxy that denies it.
 func (s *Server) CheckRead(ctx context.Context) error {
 	skip := func(labels.Labels) (compare.Series, bool) { return compare.Series{}, false }
-	_, err := s.Read(ctx, Read{Period: compare.Period{To: 1}, Matchers: []*labels.Matcher{IsUp}, Name: skip})
+	now := time.Now().UnixMilli() // for an older time, a server would wait for its own remote_read
+	_, err := s.Read(ctx, Read{Period: compare.Period{From: now - 1, To: now}, Matchers: []*labels.Matcher{IsUp}, Name: skip})
 	return err
 }
 
