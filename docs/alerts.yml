@@ -72,16 +72,19 @@ groups:
           runbook_url: 'https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#{{ reReplaceAll "_" "-" $labels.kind }}'
       - alert: HighlanderDestinationBehind
         # Replaces the kinds destination_down and destination_behind. 600 is the tolerated age of the backlog, in seconds.
-        # Once it fires, it lasts until the backlog has been younger for five minutes. A pause gets time to catch up, and a
-        # refusal has its own alert.
+        # Once it fires, it lasts until the backlog has been younger for five minutes. A pause gets time to catch up unless
+        # delivery fails, and a refusal has its own alert.
         expr: |
           max by (cluster, namespace, job, destination) (
             max_over_time(highlander_destination_lag_seconds[5m])
               and on (cluster, namespace, job, destination) ALERTS{alertname="HighlanderDestinationBehind",alertstate="firing"}
             or highlander_destination_lag_seconds
           ) > 600
-          unless on (cluster, namespace, job, destination) max_over_time(highlander_destination_paused[25m]) == 1
-          unless on (cluster, namespace, job, destination) max_over_time(highlander_destination_blocked[3m]) == 1
+          unless on (cluster, namespace, job, destination) (
+            max_over_time(highlander_destination_paused[25m]) == 1 unless min_over_time(highlander_destination_failing[10m]) == 1
+            or max_over_time(highlander_destination_blocked[3m]) == 1
+              and on (cluster, namespace, job) ALERTS{alertname="HighlanderProblem",alertstate="firing",kind="destination_blocked"}
+          )
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -235,8 +238,9 @@ groups:
             the target or the rule that produces the invalid series.
           runbook_url: https://github.com/highlander-io/highlander/blob/main/docs/runbook.md#samples-rejected
       - alert: HighlanderSamplesDropped
-        # As above, but a new series counts only at a destination that had its name before, because a renamed one keeps its
-        # counters. relabel, disabled, skipped and purged are intentional. out_of_order and duplicate are samples that a storage got
+        # As above, but a new series does not count if its destination has appeared while another one has gone, because a
+        # renamed destination keeps its counters.
+        # relabel, disabled, skipped and purged are intentional. out_of_order and duplicate are samples that a storage got
         # twice, as after a change of leader.
         expr: |
           delta(max by (cluster, namespace, job, destination, reason) (
@@ -244,7 +248,15 @@ groups:
           )[15m:1m]) > 0
           or max by (cluster, namespace, job, destination, reason) (
             highlander_destination_samples_dropped_total{reason!~"relabel|disabled|skipped|purged|out_of_order|duplicate"}
-              and ignoring (reason) highlander_destination_samples_delivered_total offset 15m
+              and ignoring (destination, reason) highlander_raft_leader offset 15m
+            unless on (cluster, namespace, job, destination) (
+              highlander_destination_samples_delivered_total
+                unless on (cluster, namespace, job, destination) highlander_destination_samples_delivered_total offset 15m
+              and on (cluster, namespace, job) (
+                highlander_destination_samples_delivered_total offset 15m
+                  unless on (cluster, namespace, job, destination) highlander_destination_samples_delivered_total
+              )
+            )
             unless on (cluster, namespace, job, destination, reason) max_over_time(highlander_destination_samples_dropped_total[5m] offset 15m)
           )
         labels: {severity: warning}

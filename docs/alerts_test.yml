@@ -697,6 +697,45 @@ tests:
         exp_samples:
           - {labels: '{alertname="HighlanderSamplesDropped",severity="warning"}', value: 1}
 
+  - name: "a new destination drops samples before its first scrape"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x600'}
+      - {series: 'highlander_raft_leader{job="highlander",instance="n1"}', values: '1x90'}
+      - {series: 'highlander_destination_samples_delivered_total{job="highlander",instance="n1",destination="old"}', values: '0+100x90'}
+      - {series: 'highlander_destination_samples_delivered_total{job="highlander",instance="n1",destination="new"}', values: '_x30 0+100x60'}
+      - {series: 'highlander_destination_samples_dropped_total{job="highlander",instance="n1",destination="new",reason="too_old"}', values: '_x30 50x60'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 31m
+        exp_samples:
+          - {labels: '{alertname="HighlanderSamplesDropped"}', value: 1}
+
+  - name: "the storage is down after a short pause"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x300'}
+      - {series: 'highlander_destination_lag_seconds{job="highlander",instance="n1",destination="lts"}', values: '0+60x60'}
+      - {series: 'highlander_destination_paused{job="highlander",instance="n1",destination="lts"}', values: '1x1 0x58'}
+      - {series: 'highlander_destination_failing{job="highlander",instance="n1",destination="lts"}', values: '0x1 1x58'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 14m
+        exp_samples:
+          - {labels: '{alertname="HighlanderDestinationBehind"}', value: 1}
+
+  - name: "a gateway refuses writes for moments, and the storage is down in between"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x300'}
+      - {series: 'highlander_destination_lag_seconds{job="highlander",instance="n1",destination="lts"}', values: '0+60x60'}
+      - {series: 'highlander_destination_blocked{job="highlander",instance="n1",destination="lts"}', values: '1 0 0 1 0 0 1 0 0 1 0 0 1 0 0'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples:
+          - {labels: '{alertname="HighlanderDestinationBehind"}', value: 1}
+
   - name: "the counters and the lag of a node jump when it joins, and when it restarts"
     interval: 1m
     input_series:
