@@ -147,7 +147,8 @@ func (l *Observation) describeAwaitedFullNode() (_ api.Problem, isAwaiting bool)
 
 // concerns reports whether a configuration key must have the same value on a node as on the leader.
 func (l *Observation) concerns(key, node string) bool {
-	return config.ConcernsWitness(key) || !l.isWitness(node)
+	isUnused := key == "web.permissions" && l.Reports[node].Logins == nil // no sender can reach that witness
+	return config.ConcernsWitness(key) && !isUnused || !l.isWitness(node)
 }
 
 func (l *Observation) isWitness(node string) bool {
@@ -157,7 +158,7 @@ func (l *Observation) isWitness(node string) bool {
 // differsFromLeader reports whether a witness has another value than this node for a key that concerns it.
 func (l *Observation) differsFromLeader(witness string) bool {
 	theirs, own := maps.Clone(l.Reports[witness].Hashes), l.Config.Hashes()
-	isIrrelevant := func(key, _ string) bool { return !config.ConcernsWitness(key) }
+	isIrrelevant := func(key, _ string) bool { return !l.concerns(key, witness) }
 	maps.DeleteFunc(theirs, isIrrelevant)
 	maps.DeleteFunc(own, isIrrelevant)
 	return theirs != nil && !maps.Equal(theirs, own)

@@ -38,7 +38,7 @@ func TestLoginsOfAWitnessAreComparedUnlessItHasNoneOnLoopback(t *testing.T) {
 	r := harness.NewRig(t, 3)
 	r.CreateCertificates()
 	file := filepath.Join(t.TempDir(), "web.yml")
-	expect.NoError(t, os.WriteFile(file, nil, 0o600))
+	expect.NoError(t, os.WriteFile(file, []byte("{}"), 0o600))
 	for _, n := range r.Nodes[:2] {
 		n.Set("web", "config_file", file)
 	}
@@ -47,6 +47,10 @@ func TestLoginsOfAWitnessAreComparedUnlessItHasNoneOnLoopback(t *testing.T) {
 	r.Start().WaitVoters(3)
 	const users = "basic_auth_users: {b: $2a$04$gj8tHOB4IBOZvZyIXDmfQuPMtsEbypj43DI7IIG1Jj8oCUZukP9r6}"
 	expect.NoError(t, os.WriteFile(file, []byte(users), 0o600))
+	for _, n := range r.Nodes[:2] {
+		n.Set("web", "permissions", []harness.Map{{"users": []string{"b"}}})
+		n.Reload()
+	}
 	isReported := func() bool {
 		return strings.Contains(r.Nodes[0].Command("status").Stdout, fmt.Sprint(witness.ID, " has different logins"))
 	}
@@ -54,7 +58,7 @@ func TestLoginsOfAWitnessAreComparedUnlessItHasNoneOnLoopback(t *testing.T) {
 	requireText(t, r.Nodes[0].Must("status"), "No problems")
 
 	empty := filepath.Join(t.TempDir(), "web.yml")
-	expect.NoError(t, os.WriteFile(empty, nil, 0o600))
+	expect.NoError(t, os.WriteFile(empty, []byte("{}"), 0o600))
 	witness.Stop()
 	witness.Set("web", "config_file", empty)
 	witness.Start()
