@@ -25,7 +25,7 @@ remote_write:
     url: https://lts.example/w
     tls_config: {ca_file: certs/ca.crt}
   - <<: *common
-    name: second
+    name: second # formerly https://u:hunter2-comment@second.example/w
     url: https://second.example/w?token=hunter2-url
     http_headers: {X-Key: {files: [.key]}}
     headers: {X-Scope-OrgID: hunter2-header, key_file: no path}
@@ -134,6 +134,22 @@ func TestWitnessGetsNoCredentialsOfTheStorage(t *testing.T) {
 			expect.Equal(t, "a secret in "+path, filepath.Dir(path) == witness && strings.Contains(content, "hunter2"), false)
 		}
 	}
+}
+
+func TestNewWitnessKeepsTheVariablesOfAURL(t *testing.T) {
+	p := startWithBase(t)
+	p.check(t, "cluster init n1=10.0.0.1 n2=10.0.0.2 --remote-write.url https://lts.example/w", exitDone)
+	write(t, "n1/highlander.yml", strings.Replace(readTree(t)["n1/highlander.yml"], "lts.example", "${HOST}", 1))
+	p.check(t, "cluster init n3=10.0.0.3 --witness n3", exitDone)
+	expect.Equal(t, "the URL is kept", strings.Contains(readTree(t)["n3/highlander.yml"], "https://${HOST}/w"), true)
+}
+
+func TestSettingsOfTheBaseThatAreReplacedAreNamed(t *testing.T) {
+	p := startWithBase(t)
+	write(t, "own/highlander.yml", baseFile+"storage: {path: /data}\nweb: {listen_address: '10.0.0.1:9201'}\n")
+	p.check(t, fromBase, exitDone)
+	warning := p.errOut.String()
+	expect.Equal(t, warning, strings.Contains(warning, "storage.path") && strings.Contains(warning, "web.listen_address"), true)
 }
 
 func TestBaseWithoutDestinationsOrWithTheKeysOfAnotherNode(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/highlander-io/highlander/cmd/internal/clusterinit"
 	"github.com/highlander-io/highlander/config"
+	"github.com/highlander-io/highlander/internal/humanize"
 )
 
 const (
@@ -34,6 +35,7 @@ func initCommand(p *program) *cli.Command {
 			"To add, move or remove a node, run it again in the same directory. It updates the addresses in the existing files,\n" +
 			"and keeps your edits and all keys. If it cannot update a file, it prints the lines to change.\n" +
 			"With --base, it instead generates every node's configuration again, so make your edits in the base file.\n" +
+			"That file can have variables only for secrets. The command sets each node's name, addresses and data directory.\n" +
 			"\n" +
 			"    highlander cluster init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --base highlander.yml --secure",
 		Flags: []cli.Flag{
@@ -302,7 +304,8 @@ func (c *invocation) findOrMakeCA(plan *clusterinit.Plan) (certificate []byte, c
 		}
 	}
 	if err != nil {
-		return nil, ca, nil, fmt.Errorf("expected the cluster's CA in %s.crt and %[1]s.key: %w", file, err)
+		return nil, ca, nil, fmt.Errorf("expected the cluster's CA in %s.crt and %[1]s.key: %w; "+
+			"if that is another CA, such as the storage's, rename it", file, err)
 	}
 	return certificate, ca, files, nil
 }
@@ -346,6 +349,9 @@ func (c *invocation) warnOfPlan(plan *clusterinit.Plan) {
 	cfg, _, err := config.Load(filepath.Join(plan.Dir, slices.Concat(plan.Added, plan.Existing)[0].Name, clusterinit.NodeFile), nil)
 	if err != nil {
 		return // FolderOf has parsed the same text
+	}
+	if len(plan.Replaced) > 0 {
+		fmt.Fprintf(c.errOut, "warning: the nodes do not get the base file's %s; see their files\n", humanize.List(plan.Replaced))
 	}
 	warnings, err := cfg.Check(c.now())
 	for _, w := range warnings {

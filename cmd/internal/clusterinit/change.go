@@ -202,6 +202,7 @@ func (p *Plan) setRole(root *yaml.Node, n Node) error {
 		return nil
 	}
 	deleteKeys(root, "verify")
+	deleteComments(root)
 	for _, destination := range findOrAddKey(root, "remote_write").Content {
 		deleteCredentials(destination)
 	}
@@ -218,8 +219,18 @@ func deleteCredentials(destination *yaml.Node) {
 		case destination.Kind == yaml.SequenceNode, i%2 == 1 && destination.Content[i-1].Value == "<<":
 			deleteCredentials(child)
 		case i%2 == 1 && destination.Content[i-1].Value == "url" && child.Kind == yaml.ScalarNode:
-			child.Value = config.ShowURL(child.Value)
+			if !strings.Contains(child.Value, "${") { // it is not a URL until the node replaces its variables
+				child.Value = config.ShowURL(child.Value)
+			}
 		}
+	}
+}
+
+// deleteComments removes all comments below a node, because they may have former credentials.
+func deleteComments(n *yaml.Node) {
+	for _, child := range n.Content {
+		child.HeadComment, child.LineComment, child.FootComment = "", "", ""
+		deleteComments(child)
 	}
 }
 

@@ -49,6 +49,7 @@ type Plan struct {
 	hasWebFile      bool     // the template has web.config_file
 
 	Base     string            // the path of the operator's file, if that is the template
+	Replaced []string          // its keys to which the nodes get other values
 	IsSecure bool              // the nodes have the TLS and logins of --secure
 	WebFiles map[string][]byte // the files for TLS and logins that each folder gets, by name
 
@@ -305,7 +306,11 @@ func (p *Plan) FolderOf(n Node) (map[string][]byte, error) {
 		{"cluster.bind_address", bind}, {"cluster.advertise_address", n.address},
 		{"cluster.tls.ca_file", "ca.crt"}, {"cluster.tls.cert_file", n.Name + ".crt"}, {"cluster.tls.key_file", n.Name + ".key"},
 	} {
-		findOrAddKey(root, setting[0]).SetString(setting[1])
+		value := findOrAddKey(root, setting[0])
+		if p.Base != "" && value.Value != "" && value.Value != setting[1] && !slices.Contains(p.Replaced, setting[0]) {
+			p.Replaced = append(p.Replaced, setting[0])
+		}
+		value.SetString(setting[1])
 	}
 	var err error
 	if join := p.addresses(); len(join) > 1 {
