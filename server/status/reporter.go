@@ -277,7 +277,7 @@ func (r *Reporter) groupStatus(groups []fsm.Group, tables []ingest.FillStatus) [
 			Switchovers:   make([]api.Switchover, len(history)),
 			MissedScrapes: missed.total, LastMissedAt: missed.last,
 			AcceptedPerSecond: rates[group.ID], ForgottenSamples: forgottenSamples(&group),
-			Site: view.groups[group.ID].Site, Silent: view.groups[group.ID].Silent,
+			Silent: view.groups[group.ID].Silent,
 		}
 		list[i].Site = observedPart(&list[i]).isSite(sites)
 		list[i].SetReport(cmp.Or(r.deps.Ingest.SiteReport(group.ID), view.groups[group.ID].Report, r.saved.Load()[group.ID]))

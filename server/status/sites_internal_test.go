@@ -13,20 +13,20 @@ import (
 func TestWhichGroupsAreRememberedAsSites(t *testing.T) {
 	east := fsm.GroupID{Name: "east"}
 	type view = map[fsm.GroupID]observedGroup
-	sentBy := func(sender string, isSite bool) observedGroup {
-		return observedGroup{Name: "east", Current: "a", Sources: []api.SourceStatus{{Name: "a", Sender: sender}}, Site: isSite}
+	sentBy := func(sender string) observedGroup {
+		return observedGroup{Name: "east", Current: "a", Sources: []api.SourceStatus{{Name: "a", Sender: sender}}}
 	}
 	for name, tt := range map[string]struct {
 		view                                   view
 		wasSite, hasStopped, forgotten, isSite bool
 	}{
-		"a highlander sends":               {view: view{east: sentBy("highlander", false)}, isSite: true},
-		"the leader runs an older release": {view: view{east: {Name: "east"}}, wasSite: true, isSite: true},
-		"no view has arrived":              {wasSite: true, isSite: true},
-		"nobody knows the sender":          {view: view{east: {Name: "east"}}},
-		"Prometheus now sends directly":    {view: view{east: sentBy("Prometheus", true)}, wasSite: true},
-		"the state overrules an old view":  {view: view{east: {Name: "east", Site: true}}, hasStopped: true},
-		"an operator has forgotten it":     {view: view{east: {Name: "east", Site: true}}, wasSite: true, forgotten: true},
+		"a highlander sends":            {view: view{east: sentBy("highlander")}, isSite: true},
+		"the site is silent":            {view: view{east: {Name: "east"}}, wasSite: true, isSite: true},
+		"no view has arrived":           {wasSite: true, isSite: true},
+		"nobody knows the sender":       {view: view{east: {Name: "east"}}},
+		"Prometheus now sends directly": {view: view{east: sentBy("Prometheus")}, wasSite: true},
+		"it is no longer a site":        {view: view{east: {Name: "east"}}, hasStopped: true},
+		"an operator has forgotten it":  {view: view{east: {Name: "east"}}, wasSite: true, forgotten: true},
 	} {
 		known := map[fsm.GroupID]bool{}
 		if tt.wasSite || tt.hasStopped {

@@ -33,7 +33,6 @@ type observedGroup struct {
 	Sources       []api.SourceStatus `json:"sources"`
 	MissedScrapes uint64             `json:"missed_scrapes,omitzero"`
 	LastMissedAt  time.Time          `json:"last_missed_at,omitzero"`
-	Site          bool               `json:"site,omitempty"`
 	Silent        bool               `json:"silent,omitempty"`
 	Report        *api.SiteReport    `json:"report,omitempty"`
 
@@ -42,7 +41,7 @@ type observedGroup struct {
 
 func observedPart(g *api.GroupStatus) observedGroup {
 	return observedGroup{
-		g.Tenant, g.Name, g.Current, g.Sources, g.MissedScrapes, g.LastMissedAt, g.Site, g.Silent, g.Report, g.NewestSampleAt,
+		g.Tenant, g.Name, g.Current, g.Sources, g.MissedScrapes, g.LastMissedAt, g.Silent, g.Report, g.NewestSampleAt,
 	}
 }
 
