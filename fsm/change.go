@@ -81,7 +81,7 @@ func (s *state) forgetPassedChanges() {
 // replay needs do not count.
 func (f *FSM) HasRoomFor(more []Change) bool {
 	f.mu.RLock()
-	list, passed := changes(slices.Clone(f.state.changes)), f.state.lowestLiveCursor()
+	list, passed := slices.Clone(f.state.changes), f.state.lowestLiveCursor()
 	f.mu.RUnlock()
 	needed := func() int {
 		return len(slices.DeleteFunc(slices.Clone(list), func(c Change) bool { return c.Index <= passed }))

@@ -42,6 +42,8 @@ type Storage struct {
 	Log  *history.Log
 	// Timeout is the remote_timeout of the destination: after this time highlander gives a request up, and sends the same samples again.
 	Timeout string
+	// ConfirmsAnyAge makes it accept a test sample that is a year old. Set it before the first write.
+	ConfirmsAnyAge bool
 
 	t       testing.TB
 	address string
@@ -247,7 +249,7 @@ func (l *Storage) recordRequest(got Received) (reply *Reply) {
 	if l.refuse != nil {
 		reply = l.refuse(&got)
 	}
-	if reply == nil && !l.dialect.IsVictoria() && slices.ContainsFunc(got.Samples, isControlSample) {
+	if reply == nil && !l.ConfirmsAnyAge && !l.dialect.IsVictoria() && slices.ContainsFunc(got.Samples, isControlSample) {
 		reply = &Reply{Status: http.StatusBadRequest, Body: "too old sample"}
 	}
 	if reply == nil || reply.Commit {

@@ -49,7 +49,8 @@ func TestLoginsOfAWitnessAreComparedUnlessItHasNoneOnLoopback(t *testing.T) {
 	expect.NoError(t, os.WriteFile(file, []byte(users), 0o600))
 	for _, n := range r.Nodes[:2] {
 		n.Set("web", "permissions", []harness.Map{{"users": []string{"b"}}})
-		n.Reload()
+		n.WriteConfig()
+		n.Must("config", "reload")
 	}
 	isReported := func() bool {
 		return strings.Contains(r.Nodes[0].Command("status").Stdout, fmt.Sprint(witness.ID, " has different logins"))

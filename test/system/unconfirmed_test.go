@@ -11,7 +11,9 @@ import (
 
 // The fake storage acknowledges samples of any age, like Mimir with ingest storage.
 func TestAnOldBacklogIsAGapAtAStorageThatConfirmsAnyAge(t *testing.T) {
-	r := harness.NewRig(t, 3).Start()
+	r := harness.NewRig(t, 3)
+	r.Storage.ConfirmsAnyAge = true
+	r.Start()
 	r.CommandUntilDone("destination", "pause", "lts")
 	r.WaitDestination("lts", "to be paused", func(d harness.Destination) bool { return d.State == "paused" })
 	r.Base = time.Now().Add(-3 * time.Hour)
