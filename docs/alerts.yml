@@ -83,7 +83,8 @@ groups:
           unless on (cluster, namespace, job, destination) (
             max_over_time(highlander_destination_paused[25m]) == 1 unless min_over_time(highlander_destination_failing[10m]) == 1
             or max_over_time(highlander_destination_blocked[3m]) == 1
-              and on (cluster, namespace, job) ALERTS{alertname="HighlanderProblem",alertstate="firing",kind="destination_blocked"}
+              and on (cluster, namespace, job)
+                last_over_time(ALERTS{alertname="HighlanderProblem",alertstate="firing",kind="destination_blocked"}[3m])
           )
         for: 1m
         labels: {severity: warning}

@@ -711,6 +711,19 @@ tests:
         exp_samples:
           - {labels: '{alertname="HighlanderSamplesDropped"}', value: 1}
 
+  - name: "a password is corrected after 30 minutes, and the backlog drains in three"
+    interval: 1m
+    input_series:
+      - {series: 'up{job="highlander",instance="n1"}', values: '1x300'}
+      - {series: 'highlander_problem{job="highlander",instance="n1",kind="destination_blocked",severity="warning"}', values: '1x29 0x30'}
+      - {series: 'highlander_destination_blocked{job="highlander",instance="n1",destination="lts"}', values: '1x29 0x30'}
+      - {series: 'highlander_destination_lag_seconds{job="highlander",instance="n1",destination="lts"}', values: '0+60x30 1300 700 0x20'}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[50m]))
+        eval_time: 50m
+        exp_samples:
+          - {labels: '{alertname="HighlanderProblem"}', value: 1}
+
   - name: "the storage is down after a short pause"
     interval: 1m
     input_series:
