@@ -136,12 +136,14 @@ func TestWitnessGetsNoCredentialsOfTheStorage(t *testing.T) {
 	}
 }
 
-func TestNewWitnessKeepsTheVariablesOfAURL(t *testing.T) {
+func TestNewWitnessNeedsNoVariableOfAURL(t *testing.T) {
 	p := startWithBase(t)
 	p.check(t, "cluster init n1=10.0.0.1 n2=10.0.0.2 --remote-write.url https://lts.example/w", exitDone)
-	write(t, "n1/highlander.yml", strings.Replace(readTree(t)["n1/highlander.yml"], "lts.example", "${HOST}", 1))
+	write(t, "n1/highlander.yml", strings.Replace(readTree(t)["n1/highlander.yml"], "lts.example", "u:hunter2@${HOST}", 1))
 	p.check(t, "cluster init n3=10.0.0.3 --witness n3", exitDone)
-	expect.Equal(t, "the URL is kept", strings.Contains(readTree(t)["n3/highlander.yml"], "https://${HOST}/w"), true)
+	installFolder(t, "n3")
+	file := readTree(t)["n3/highlander.yml"]
+	expect.Equal(t, file, strings.Contains(file, "hunter2") || strings.Contains(file, "${"), false)
 }
 
 func TestSettingsOfTheBaseThatAreReplacedAreNamed(t *testing.T) {

@@ -219,9 +219,10 @@ func deleteCredentials(destination *yaml.Node) {
 		case destination.Kind == yaml.SequenceNode, i%2 == 1 && destination.Content[i-1].Value == "<<":
 			deleteCredentials(child)
 		case i%2 == 1 && destination.Content[i-1].Value == "url" && child.Kind == yaml.ScalarNode:
-			if !strings.Contains(child.Value, "${") { // it is not a URL until the node replaces its variables
-				child.Value = config.ShowURL(child.Value)
+			if strings.Contains(child.Value, "${") { // it cannot be parsed, and a witness needs neither it nor its variables
+				child.Value = fmt.Sprintf("http://unused.invalid/%d/%d", child.Line, child.Column)
 			}
+			child.Value = config.ShowURL(child.Value)
 		}
 	}
 }
