@@ -35,7 +35,7 @@ func initCommand(p *program) *cli.Command {
 			"To add, move or remove a node, run it again in the same directory. It updates the addresses in the existing files,\n" +
 			"and keeps your edits and all keys. If it cannot update a file, it prints the lines to change.\n" +
 			"With --base, it instead generates every node's configuration again, so make your edits in the base file.\n" +
-			"That file can have variables only for secrets. The command sets each node's name, addresses and data directory.\n" +
+			"Use no variables in its URLs, paths and sizes. The command sets each node's name, addresses and data directory.\n" +
 			"\n" +
 			"    highlander cluster init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --base highlander.yml --secure",
 		Flags: []cli.Flag{
